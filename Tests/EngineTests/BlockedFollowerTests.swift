@@ -12,7 +12,7 @@ struct BlockedFollowerTests {
   /// - Parameter catchesUp: the missing records arrive just after the owner has decided to reset the log.
   private func resets(
     synced: SlotList = [0, 1], startsAt: Offset = Offset(1), silentUntil: Int = 0, lacksMemory: Bool = true,
-    catchesUp: Bool = false
+    catchesUp: Bool = false, shrinksAt: Int = .max, reconnectsAt: Int = .max
   ) -> [Int] {
     var entry = PartitionEntry()
     entry.epoch = Epoch(1)
@@ -32,11 +32,13 @@ struct BlockedFollowerTests {
     for second in 0..<20 {
       let now = UInt64(second) * ReplicationState.patience
       owner.retry(after: ReplicationState.patience, last: last, now: now)
+      if second == reconnectsAt { owner.connected(2, now: now) }
+      let bytes = second < shrinksAt ? 100_000 : 50_000
       for _ in 0..<4 {
         switch owner.instruction(0, last: last) {
         case .open(let stream) where second == 0 || second >= silentUntil:
           if owner.wasRefused(by: 2, stream: stream, at: end, lacksMemory: lacksMemory) {
-            if owner.discardOutdatedCopy(of: 2, last: last, now: now), catchesUp { end = last }
+            if owner.discardOutdatedCopy(of: 2, last: last, liveBytes: bytes, now: now), catchesUp { end = last }
           }
           _ = owner.receive(
             position: history.end(at: end), from: 2, stream: stream, history: history, last: last,
@@ -60,6 +62,9 @@ struct BlockedFollowerTests {
 
   @Test("a new copy that does not fit is not started again")
   func keepsIncompleteCopy() { #expect(resets(startsAt: .none).isEmpty) }
+
+  @Test("such a copy starts again when deletes have shrunk the partition, but not after a reconnect")
+  func restartsAfterDeletes() { #expect(resets(startsAt: .none, shrinksAt: 10, reconnectsAt: 5) == [10]) }
 
   @Test("a follower that only lost records keeps its copy")
   func keepsCopyAfterLoss() { #expect(resets(lacksMemory: false).isEmpty) }

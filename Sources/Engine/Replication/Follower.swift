@@ -62,6 +62,8 @@ package struct Follower: Equatable, Sendable {
   var nextResult = 0
   /// The end of the owner's log when the follower last started with an empty one on this connection.
   var copyEnd = Offset.none
+  /// The most live data, in KiB, that the partition has had while this follower lacked memory for it.
+  var refusedSize: UInt32 = 0
 
   init(_ slot: MemberSlot, now: UInt64) {
     self.slot = slot

@@ -9,8 +9,8 @@ extension Owner {
     guard let index = index(of: slot) else { return }
     reopen(index, now)
     noteProgress(index, now)
-    // A reset may have been lost with the previous connection.
-    followers[index].copyEnd = .none
+    // A reset may have been lost with the previous connection. A copy that is known not to fit is not sent again.
+    if followers[index].acked == .none || followers[index].refusedSize == 0 { followers[index].copyEnd = .none }
   }
 
   /// The connection is gone; what was acknowledged stays.
@@ -64,11 +64,15 @@ extension Owner {
   }
 
   /// Restarts a follower with an empty log if its copy was complete and is now outdated. Returns whether it did.
-  /// An incomplete copy stays, or one that does not fit would be sent again and again.
-  mutating func discardOutdatedCopy(of slot: MemberSlot, last: Offset, now: UInt64) -> Bool {
+  /// An incomplete copy stays until the partition has shrunk, or one that does not fit would be sent again and again.
+  mutating func discardOutdatedCopy(of slot: MemberSlot, last: Offset, liveBytes: Int, now: UInt64) -> Bool {
     guard !reliesOn(slot), let index = index(of: slot) else { return false }
     let follower = followers[index]
-    guard follower.phase != .idle, !follower.discardsCopy, follower.acked > .none, follower.acked >= follower.copyEnd,
+    let size: UInt32 = UInt32(clamping: liveBytes >> 10)
+    followers[index].refusedSize = max(size, follower.refusedSize)
+    let hasShrunk: Bool = size < follower.refusedSize - follower.refusedSize / 4
+    guard follower.phase != .idle, !follower.discardsCopy, follower.acked > .none,
+      follower.acked >= follower.copyEnd || hasShrunk,
       follower.acked < last
     else { return false }
     // An eligible copy may be the only other one that has every committed write.
@@ -76,6 +80,7 @@ extension Owner {
     reopen(index, now)
     followers[index].hadUnacknowledged = false
     followers[index].discardsCopy = true
+    followers[index].refusedSize = size
     return true
   }
 

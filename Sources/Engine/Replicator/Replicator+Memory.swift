@@ -52,7 +52,10 @@ extension Replicator {
     else { return }
     for part in 0..<shard.partitions.count where state[part].leads {
       let last = state[part].replica.last
-      if state.owner(part).pointee.discardOutdatedCopy(of: slot, last: last, now: shard.monotonic) { state.touch(part) }
+      let bytes: Int = shard.store.liveBytes(of: shard.partition(part))
+      if state.owner(part).pointee.discardOutdatedCopy(of: slot, last: last, liveBytes: bytes, now: shard.monotonic) {
+        state.touch(part)
+      }
     }
   }
 
