@@ -55,7 +55,7 @@ package struct Limits: Sendable, Equatable {
   package static var smallBody: Int { 4 << 10 }
   /// Milliseconds for which a client that makes no progress may keep a buffer that others need.
   package static var stallTimeout: UInt64 { 5_000 }
-  /// Maps whose keys a core counts for `/v1/maps`. Each takes about 12 KiB per node outside `--memory`.
+  /// Maps whose keys a core counts for `/v1/maps`. Each takes up to 12 KiB per node outside `--memory`.
   package static var countedMaps: Int { 4096 }
   /// Entries in a page of `/v1/maps` or `/v1/logs`, and their bytes in one core's reply: less than a quarter of the
   /// smallest mailbox.

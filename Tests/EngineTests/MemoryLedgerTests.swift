@@ -74,6 +74,22 @@ extension CoreLedger {
     #expect(ledger.excess(of: .pages) > 0 && ledger.excess(of: .batches) < 0)
   }
 
+  @Test("the tallies of a small map among many take memory in proportion to its keys", arguments: [1, 80, 5000])
+  func sparseTallies(keys: Int) {
+    var (footprint, chance, model) = (1 << 20, Chance(seed: 1), [UInt32](repeating: 0, count: 1000))
+    withUnsafeMutablePointer(to: &footprint) {
+      let tallies = PartitionTallies(partitions: model.count, footprint: $0)
+      defer { tallies.deallocate() }
+      for _ in 0..<keys {
+        let partition = Int(chance.below(1000))
+        tallies[partition].keys += 1
+        model[partition] += 1
+      }
+      #expect(model.indices.map { tallies[$0].keys } == model)
+    }
+    #expect(footprint - 1 << 20 <= 256 + 8 * min(keys, 1024))
+  }
+
   @Test("cores take turns, and an unused grant is released")
   func turns() {
     var cores: [CoreLedger] = (0..<2).map { CoreLedger(smallPlan, core: $0, shared: shared) }
