@@ -36,7 +36,7 @@ def test_a_patch_keeps_what_a_put_resets(start):
 
 
 def test_concurrent_patches_on_six_nodes_all_take_effect(site):
-    nodes = site.start(*range(6), expect=6)
+    nodes = site.start(*range(6), arguments=("--expect", "6"))
     wanted = {"mode": "atomic", "ttl": "1h", "history": 4096, "evict": False, "quota": 1 << 20, "replicas": 2}
     with ThreadPoolExecutor(6) as pool:
         list(pool.map(lambda node, name: change(node, "PATCH", **{name: wanted[name]}), nodes, wanted))

@@ -26,7 +26,8 @@ extension Core {
         operation.pointee.kind, view.record.map, connection, peer, key: view.record.key, body: nil)
       if view.operation == .put {
         long.pointee.staged = try stage(view, operation, count)
-      } else {
+      }
+      if long.pointee.staged == nil {
         let extra = view.operation == .restoreLog ? LogPiece.maximumExtra : 0
         long.pointee.collected = try collect(count, atMost: limits.editedValue + extra)
       }
@@ -39,17 +40,18 @@ extension Core {
 
   private mutating func stage(
     _ view: OperationView, _ operation: UnsafePointer<Operation>, _ count: Int
-  ) throws(Problem) -> StagedValue {
+  ) throws(Problem) -> StagedValue? {
     guard view.idempotencyKey.count <= limits.idempotencyKey else { throw .idempotencyKeyTooLong }
     do {
       return try shard.store.stage(
         operation.pointee.key, valueCapacity: count, contentType: operation.pointee.contentType, time: wall)
     } catch {
-      throw shard.store.refusal(error, staging: count)
+      try shard.checkWait(after: error, staging: count)
+      return nil
     }
   }
 
-  /// Memory for a value that an edit reads.
+  /// Memory for a value that an edit reads, or that waits for eviction.
   private mutating func collect(_ count: Int, atMost limit: Int) throws(Problem) -> UnsafeMutableRawPointer {
     guard count <= limit else { throw .editTooLarge }
     guard connections.admits(count, limits) else { throw .overloaded }

@@ -209,7 +209,8 @@ extension Core {
           contentType: operation.pointee.contentType, time: wall)
         return BodyPlan(staged: staged, limit: limit)
       } catch {
-        throw shard.store.refusal(error, staging: head.pointee.contentLength)
+        try shard.checkWait(after: error, staging: head.pointee.chunked ? nil : head.pointee.contentLength)
+        return BodyPlan(staged: nil, limit: limit)
       }
     case _ where !head.pointee.unserved.isNone: throw Problem(head.pointee.unserved)
     case let resource:
@@ -229,6 +230,12 @@ extension Core {
 }
 
 extension Shard {
+  /// Throws unless a value that could not be staged may be collected on the heap, and wait there for eviction.
+  func checkWait(after error: StoreError, staging bytes: Int?) throws(Problem) {
+    let problem: Problem = store.refusal(error, staging: bytes ?? 0)
+    guard problem.isTransient, let bytes, bytes <= limits.editedValue else { throw problem }
+  }
+
   /// The refusal of a body, which says how long it may be.
   mutating func tooLong(_ limit: BodyLimit) -> Problem {
     let name = limit.name.utf8CodeUnitCount > 0 ? " (\(limit.name))" : ""
