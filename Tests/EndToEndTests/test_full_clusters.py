@@ -103,5 +103,5 @@ def test_a_cache_of_large_values_keeps_taking_writes(cluster):
 
     with ThreadPoolExecutor(40) as pool:
         seen = list(pool.map(write, range(600)))
-    assert 507 not in seen and seen.count(201) > len(seen) / 2
+    assert 507 not in seen and seen.count(201) > 0.95 * len(seen)
     assert set(put_all(nodes[0], [f"/small{number}" for number in range(2000)], b"v")) == {201}
