@@ -21,6 +21,8 @@ package struct Turn: ~Copyable {
   package var budget: TurnBudget = TurnBudget()
   /// The same for pipelined requests. It is separate, so that a busy node still serves its watchers and listings.
   package var inputBudget: TurnBudget = TurnBudget()
+  /// Whether the store's remaining work waits for the next turn.
+  @inline(__always) package var pausesMaintenance: Bool { budget.isResting && hasMaintenance }
   /// The store has more to do than fits into one turn.
   package var hasMaintenance = false
   /// Draws pauses, and numbers that tell one attempt from another.

@@ -14,7 +14,7 @@ package struct TurnBudget {
   /// The cost of a plain request, what parsing any other adds, and what replicating or relaying it adds.
   package static var requestCost: Int { 64 }
   package static var parsingCost: Int { 128 }
-  package static var pendingCost: Int { 512 }
+  package static var pendingCost: Int { 896 }
 
   package init(size: Int = 0) { remaining = size }
 
@@ -29,6 +29,9 @@ package struct TurnBudget {
 
   /// Records work that was done.
   @inline(__always) package mutating func charge(_ cost: Int) { remaining &-= cost }
+
+  /// Records a slice of work that has filled the turn.
+  package mutating func exhaust() { remaining = -1 }
 
   /// Records a batch of requests, of which some now wait for other nodes.
   @inline(__always) package mutating func charge(requests: Int, pending: Int) {

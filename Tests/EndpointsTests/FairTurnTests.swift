@@ -35,7 +35,7 @@ import Testing
     #expect(clients.allSatisfy { $0.takeAnswers().map(\.text) == [value] })
   }
 
-  @Test("a batch that is read in slices does nothing if its end is malformed", arguments: [409, 410, 819, 3000])
+  @Test("a batch that is read in slices does nothing if its end is malformed", arguments: [256, 257, 513, 3000])
   func slicedBatch(count: Int) {
     let client = node.connect()
     client.send(batch(count, last: #"{"op":"none","key":"k"}"#) + request("GET", "/k0"))

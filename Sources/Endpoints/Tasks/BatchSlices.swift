@@ -10,17 +10,20 @@ final class BatchRemainder: RequestTask {
   private var request: BatchRequest
   /// The next operation to submit.
   private var next: Int
-  /// The request's text, and the keys and values of its operations.
+  /// The request's text, and the keys and values of its operations. One block for both would be too large for the heap
+  /// to reuse.
+  private var text: Scratch
   private var memory: Scratch
 
   init(of batch: BatchTask, _ request: consuming BatchRequest, from next: Int, bodyBytes: Int) {
     (self.batch, self.next) = (batch, next)
-    memory = Scratch(capacity: 3 * bodyBytes)
+    text = Scratch(capacity: bodyBytes)
+    memory = Scratch(capacity: 2 * bodyBytes)
     self.request = request
   }
 
   func start(_ context: inout some TaskHost) {
-    request.copyText(to: &memory)
+    request.copyText(to: &text)
     copyItems(from: next)
     context.setHeld(true, batch.connection)
     context.tasks.add(self)
@@ -108,8 +111,7 @@ final class BatchResponse: RequestTask {
 extension RequestTask {
   /// Continues in a later turn, after a slice of work that has used up this one's budget.
   func yieldTurn(_ context: inout some TaskHost) {
-    let cost: Int = context.configuration.turnBudget + TurnBudget.stepCost
-    context.turn.budget.charge(cost)
+    context.turn.budget.exhaust()
     context.tasks.wake(id)
   }
 }

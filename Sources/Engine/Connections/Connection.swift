@@ -186,7 +186,8 @@ struct ByteQueue {
   }
 
   private mutating func reserve(_ wanted: Int) {
-    let larger = max(2048, wanted + wanted / 2)
+    // A large queue often gets a megabyte in one turn. Pages that it never reaches cost nothing.
+    let larger = max(wanted > 256 << 10 ? 1792 << 10 : 2048, wanted + wanted / 2)
     let fresh = UnsafeMutableRawPointer.allocate(byteCount: larger, alignment: 16)
     if let base {
       fresh.copyMemory(from: base, byteCount: count)

@@ -6,8 +6,11 @@ extension Core {
     if keyspace.results.footprint > 0 || keyspace.nextResultTrim != .max { keyspace.balanceResults(&shard) }
     // Watchers hear of removals before these are cleaned away, and of what expires.
     if operations.feed.isUsed { advanceFeed() }
-    shard.turn.hasMaintenance =
-      shard.store.maintain(now: wall, budget: 256 << 10) || shard.store.compactIfIdle(now: wall)
+    if !shard.turn.pausesMaintenance {
+      shard.turn.hasMaintenance =
+        shard.store.maintain(now: wall, budget: 256 << 10) || shard.store.compactIfIdle(now: wall)
+      if shard.turn.hasMaintenance { shard.turn.budget.exhaust() }
+    }
     if operations.feed.isUsed { advanceFeed() }
     if shard.coreCount > 1 { shard.releaseForeign() }
   }
@@ -19,7 +22,7 @@ extension Core {
     shard.store.updateQuota()
     connections.queuedBytes = operations.jobs.bytes &+ operations.queue.bytes
     if connections.isReportDue(shard.store) { reportMemory() }
-    if shard.store.hasExcess { shard.discardExcess() }
+    if shard.store.hasExcess, !shard.turn.pausesMaintenance { shard.discardExcess() }
     if let range = shard.store.takeWanted() { shard.effects.append(.populate(range)) }
   }
 

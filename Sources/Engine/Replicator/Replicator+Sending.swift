@@ -20,8 +20,8 @@ extension Replicator {
   /// The first step at the end of a turn: runs due timers and writes the messages of changed partitions.
   mutating func announce(_ shard: inout Shard, _ results: inout Dedup) {
     if shard.monotonic >= state.nextTick, !mayWait(since: state.nextTick, shard) { tick(&shard, &results) }
-    if shard.store.updateShortage(time: shard.wall) { announceShortage(&shard) }
-    if shard.store.evicts { reportReads(&shard) }
+    if !shard.turn.pausesMaintenance, shard.store.updateShortage(time: shard.wall) { announceShortage(&shard) }
+    if shard.store.evicts, !shard.turn.pausesMaintenance { reportReads(&shard) }
     shard.store.takeTouched { state.touchWritten($0) }
     var parts: [Int] = []
     swap(&parts, &state.spareParts)

@@ -39,7 +39,9 @@ extension ActivityReport {
     // If the oldest samples were overwritten, the others represent the whole window.
     let covered = isComplete ? window : max(now - (samples.last?.sample.time ?? 0), 1_000_000_000)
     var byClient: [PeerAddress: UInt64] = [:]
-    hotKeys.reserveCapacity(samples.count)
+    // Most keys have one sample. More of those than a list has rows would only be discarded.
+    let counts: [UInt64: Int] = Dictionary(samples.lazy.map { ($0.sample.hash, 1) }, uniquingKeysWith: +)
+    var singles: Int = 0
     for (sample, target) in samples where target.isVisible(to: prefixes) {
       let weight = UInt64((Double(sample.weight) * Double(window) / Double(covered)).rounded())
       var row = Traffic(
@@ -47,7 +49,11 @@ extension ActivityReport {
         writtenBytes: weight &* UInt64(sample.bytes), samples: 1, client: sample.client, clientRequests: weight)
       requests += weight
       byClient[sample.client, default: 0] += weight
-      if !target.key.isEmpty { hotKeys.append(row) }
+      if !target.key.isEmpty {
+        let isSingle: Bool = counts[sample.hash] == 1
+        if isSingle { singles += 1 }
+        if !isSingle || singles <= Limits.activityRows { hotKeys.append(row) }
+      }
       row.target = target.container
       row.hash = target.name.withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: target.isLog ? 1 : 0) }
       // Consecutive samples are mostly of one map and client.

@@ -19,7 +19,10 @@ struct CoreSamples: ~Copyable {
   mutating func advance(_ shard: inout Shard, slot: MemberSlot?) {
     if shard.monotonic >= sweep.deadline { sweep.advance(shard, slot: slot) }
     if digests.part != nil { digests.advance(&shard) }
-    if largestKeys.isScanning { largestKeys.advance(shard) }
+    if largestKeys.isScanning, !shard.turn.budget.isResting {
+      largestKeys.advance(shard)
+      shard.turn.budget.exhaust()
+    }
     deadline = digests.part != nil || largestKeys.isScanning ? 0 : sweep.deadline
   }
 

@@ -37,7 +37,9 @@ extension Core {
     case .lost(let limit):
       query.prefix.withUnsafeBytes { replicator.appendLost(LossPlace(text: $0), limit, to: &bytes, shard) }
     case .list(let slice): return list(slice, query)
-    case .activity: bytes = samples.activity(query.options, shard, connections)
+    case .activity:
+      bytes = samples.activity(query.options, shard, connections)
+      shard.turn.budget.exhaust()
     case .reloadLogLevel:
       shard.logLevel = shard.configuration.logControl?.level ?? shard.logLevel
       // Requests that match a template are not logged.
