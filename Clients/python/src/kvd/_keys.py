@@ -310,7 +310,7 @@ class KeyOperations(Generic[V]):
         return (yield from self._send_settings("PUT", fields, timeout))
 
     @operation
-    def update_settings(self, *, timeout: Duration | None = None, **changes: Any) -> Op[Settings]:
+    def update_settings(self, /, *, timeout: Duration | None = None, **changes: Any) -> Op[Settings]:
         """Changes the settings that are given, as for `configure`, and keeps the others. None restores a default."""
         if changes.get("ttl") is not None:
             changes["ttl"] = format_duration(changes["ttl"])
