@@ -68,7 +68,6 @@ extension World {
     settle(run)
     auditReadyNodes(run)
     finishWorkload(run)
-    expectReturnedMemory()
     if isRunning { report.convergence = now - run.unhinderedSince }
   }
 
@@ -129,6 +128,7 @@ extension World {
     defer { if report.faults.fullRestarts > 0, options.node.snapshotInterval != nil { history.removeRevisions() } }
     // The history needs the operations that were in flight when the promise ended.
     workload.isOver = true
+    expectReturnedMemory()
     guard let exceededAt: UInt64 = run.ledger.exceededAt else { return }
     report.faults.exceededPromises += 1
     _ = wait(seconds: 20) { world in
