@@ -73,7 +73,10 @@ struct WatchState {
       subscription.continueMarking(quota: &quota, &context)
     }
     if context.state.watches.marking.isEmpty { context.state.watches.marking = [] }
-    deliver(&context)
+    if !context.turn.budget.isResting {
+      deliver(&context)
+      if !context.state.watches.deliveries.isEmpty { context.turn.budget.exhaust() }
+    }
     if context.monotonic >= context.state.watches.nextSweep { sweep(&context) }
     if context.state.watches.values.hasReleases { LargeValues.release(&context) }
   }

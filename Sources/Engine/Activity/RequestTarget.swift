@@ -23,9 +23,14 @@ extension RequestTarget {
     if map.first == RecordLayout.logMark {
       self.init(log: key)
     } else {
-      let name = map.isEmpty ? Array("default".utf8) : Array(KeyRef.unmarked(map).prefix(255))
-      self.init(name: name, key: Array(key.prefix(Limits.shownKey)), isTruncated: key.count > Limits.shownKey)
+      let name = map.isEmpty ? Array("default".utf8) : Self.copy(KeyRef.unmarked(map), atMost: 255)
+      self.init(name: name, key: Self.copy(key, atMost: Limits.shownKey), isTruncated: key.count > Limits.shownKey)
     }
+  }
+
+  /// A slice would be copied byte by byte.
+  private static func copy(_ bytes: UnsafeRawBufferPointer, atMost count: Int) -> [UInt8] {
+    [UInt8](UnsafeRawBufferPointer(rebasing: bytes.prefix(count)))
   }
 
   init(log: UnsafeRawBufferPointer) { self.init(name: Array(log.prefix(255)), isLog: true) }

@@ -30,7 +30,11 @@ extension Connections {
     }
     connection.pointee.wasLent = true
     connection.pointee.lent = buffer
-    shard.effects.append(.receive(connection.pointee.id, into: buffer, count: remaining))
+    // Clients that upload at the same time share a turn.
+    let share: Int =
+      connection.pointee.peer?.pointee.isOfNode == true || borrowers.count <= 4
+      ? remaining : max(Self.lendingMinimum, Self.copyBudget / borrowers.count)
+    shard.effects.append(.receive(connection.pointee.id, into: buffer, count: min(share, remaining)))
   }
 
   /// The destination and count of the value's remaining bytes; nil if unknown.

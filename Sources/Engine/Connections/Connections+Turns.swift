@@ -4,9 +4,10 @@ import Basics
 extension Connections {
   /// Input of this size is a few requests, which cost less to execute than to keep.
   private static var smallInput: Int { 512 }
-  /// A client's send of this size waits for its turn, and each turn starts such sends up to the second size.
+  /// A client's send of this size waits for its turn.
   static var largeSend: Int { 128 << 10 }
-  private static var sendBudget: Int { 1 << 20 }
+  /// Bytes of large values that the kernel copies for clients in one turn, in each direction.
+  static var copyBudget: Int { 1 << 20 }
 
   /// Leaves a client's input to a later turn, unless it is small. Returns whether parsing has to stop.
   ///
@@ -60,7 +61,7 @@ extension Connections {
   /// Flushes the next clients with much output. The kernel copies their bytes on this thread.
   @inline(never)
   mutating func startLargeSends(_ shard: inout Shard) {
-    var left: Int = Self.sendBudget
+    var left: Int = Self.copyBudget
     while left > 0, let id: ConnectionID = largeSends.popFirst() {
       guard let connection = find(id), connection.pointee.state == .open else { continue }
       connection.pointee.isDirty = false

@@ -7,8 +7,10 @@ extension Core {
     // Watchers hear of removals before these are cleaned away, and of what expires.
     if operations.feed.isUsed { advanceFeed() }
     if !shard.turn.pausesMaintenance {
+      // A replicated store also sends its removals in this turn.
       shard.turn.hasMaintenance =
-        shard.store.maintain(now: wall, budget: 256 << 10) || shard.store.compactIfIdle(now: wall)
+        shard.store.maintain(now: wall, budget: shard.isReplicated ? 128 << 10 : 256 << 10)
+        || shard.store.compactIfIdle(now: wall)
       if shard.turn.hasMaintenance { shard.turn.budget.exhaust() }
     }
     if operations.feed.isUsed { advanceFeed() }

@@ -40,7 +40,7 @@ struct LargestKeys {
     if search.cursor == nil, shard.monotonic >= search.expiry {
       if shard.monotonic - search.expiry > UInt64(Limits.activitySeconds) * 1_000_000_000 { search.result = nil }
       search.cursor = (0, 0)
-      Self.scan(&search, shard)
+      if shard.store.count <= Self.slice { Self.scan(&search, shard) }
     }
     searches = searches.suffix(Limits.largestKeySearches - 1) + [search]
     isScanning = searches.contains { $0.cursor != nil }
