@@ -60,7 +60,8 @@ import Wire
     var sampler = RequestSampler(seed: 1)
     offer(&sampler, rate: 10_000, seconds: 0..<30) { String(repeating: "\($0 % 10)", count: 190 + $0 % 20) }
     let kept = sampler.samples(since: 0)
-    #expect(!kept.isComplete && kept.samples.allSatisfy { Set($0.target.key).count == 1 })
+    let keys = kept.samples.map { sampler.target(of: $0).key }
+    #expect(!kept.isComplete && keys.allSatisfy { Set($0).count == 1 })
     #expect(abs(Int(try report(sampler, at: 30).requests) - 100_000) < 5000)
   }
 

@@ -92,14 +92,25 @@ struct RequestSampler: ~Copyable {
   }
 
   /// The samples since a time, newest first. `isComplete` is false if some of them have been overwritten.
-  func samples(since start: UInt64) -> (samples: [(sample: Sample, target: RequestTarget)], isComplete: Bool) {
-    var found: [(sample: Sample, target: RequestTarget)] = []
+  func samples(since start: UInt64) -> (samples: [Sample], isComplete: Bool) {
+    var found: [Sample] = []
     for number in (max(0, sampleCount - Limits.keptSamples)..<sampleCount).reversed() {
       let sample = samples[number % Limits.keptSamples]
       guard sample.time >= start else { return (found, true) }
       guard nameBytes - sample.position <= Limits.sampledKeyBytes - CopiedKey.capacity else { break }
-      found.append((sample, sample.key.target(in: names + sample.position % Limits.sampledKeyBytes)))
+      found.append(sample)
     }
     return (found, found.count == sampleCount)
   }
+
+  func target(of sample: Sample) -> RequestTarget { sample.key.target(in: name(of: sample)) }
+
+  /// Whether two samples are of one map; false for logs.
+  func haveSameMap(_ a: Sample, _ b: Sample) -> Bool {
+    let map: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: name(of: a), count: Int(a.key.mapCount))
+    return map.first != RecordLayout.logMark
+      && map.elementsEqual(UnsafeRawBufferPointer(start: name(of: b), count: Int(b.key.mapCount)))
+  }
+
+  private func name(of sample: Sample) -> UnsafeMutableRawPointer { names + sample.position % Limits.sampledKeyBytes }
 }

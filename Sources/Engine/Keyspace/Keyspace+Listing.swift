@@ -39,7 +39,7 @@ extension Keyspace {
 
   /// What a key costs beyond its slot, in slots: if it matches, and if it also has to be sorted.
   private static var matchCost: Int { 2 }
-  private static var sortCost: Int { 16 }
+  private static var sortCost: Int { 32 }
 
   /// Maximum size in bytes of a value included in a listing.
   private static var longestValue: Int { 64 << 10 }

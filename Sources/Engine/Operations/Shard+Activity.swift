@@ -77,11 +77,12 @@ extension Shard {
   @inline(never)
   mutating func recordSlowTurn(nanoseconds: UInt64) {
     let (milliseconds, second) = (nanoseconds / 1_000_000, monotonic / 1_000_000_000)
-    for (sample, target) in activity.sampler.samples(since: monotonic).samples
+    for sample in activity.sampler.samples(since: monotonic).samples
     where activity.slow.admit(status: 0, milliseconds: milliseconds, hasKey: true, second: second) {
       activity.slow.record(
         RequestEvent(
-          time: wall + milliseconds, node: cluster.node, client: sample.client, route: sample.route, target: target,
+          time: wall + milliseconds, node: cluster.node, client: sample.client, route: sample.route,
+          target: activity.sampler.target(of: sample),
           status: 0, milliseconds: milliseconds, delay: .node))
     }
   }

@@ -10,7 +10,7 @@ extension Replicator {
   mutating func reportReads(_ shard: inout Shard) {
     shard.store.balance.hasOlderMembers = !shard.cluster.permits(.readReports)
     var tags: [UInt32] = []
-    for _ in 0..<partitionCount / 4 {
+    for _ in 0..<partitionCount / 16 {
       guard let id = shard.store.takeReads(into: &tags) else { return }
       guard !tags.isEmpty, !shard.store.balance.hasOlderMembers, let owner = state[shard.part(id)].replica.source,
         state.isConnected(owner), mayTake(Int(owner))

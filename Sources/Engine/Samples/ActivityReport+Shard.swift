@@ -37,25 +37,28 @@ extension ActivityReport {
     let window = UInt64(Limits.activitySeconds) * 1_000_000_000
     let (samples, isComplete) = sampler.samples(since: now - min(now, window))
     // If the oldest samples were overwritten, the others represent the whole window.
-    let covered = isComplete ? window : max(now - (samples.last?.sample.time ?? 0), 1_000_000_000)
+    let covered = isComplete ? window : max(now - (samples.last?.time ?? 0), 1_000_000_000)
     var byClient: [PeerAddress: UInt64] = [:]
-    // Most keys have one sample. More of those than a list has rows would only be discarded.
-    let counts: [UInt64: Int] = Dictionary(samples.lazy.map { ($0.sample.hash, 1) }, uniquingKeysWith: +)
+    // Most keys have one sample. More of those than a list has rows would only be discarded, so they are not copied.
+    var counts: [UInt16] = Array(repeating: 0, count: 16 * Limits.keptSamples)
+    func bucket(_ hash: UInt64) -> Int { Int(hash % UInt64(16 * Limits.keptSamples)) }
+    for sample in samples { counts[bucket(sample.hash)] += 1 }
     var singles: Int = 0
-    for (sample, target) in samples where target.isVisible(to: prefixes) {
+    var (container, containerHash, isVisible): (RequestTarget, UInt64, Bool) = (RequestTarget(), 0, false)
+    for (index, sample) in samples.enumerated() {
+      if index == 0 || !sampler.haveSameMap(sample, samples[index - 1]) {
+        container = sampler.target(of: sample).container
+        let seed: UInt64 = container.isLog ? 1 : 0
+        containerHash = container.name.withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: seed) }
+        isVisible = container.isVisible(to: prefixes)
+      }
+      guard isVisible else { continue }
       let weight = UInt64((Double(sample.weight) * Double(window) / Double(covered)).rounded())
       var row = Traffic(
-        target: target, hash: sample.hash, reads: sample.isWrite ? 0 : weight, writes: sample.isWrite ? weight : 0,
+        target: container, hash: containerHash, reads: sample.isWrite ? 0 : weight, writes: sample.isWrite ? weight : 0,
         writtenBytes: weight &* UInt64(sample.bytes), samples: 1, client: sample.client, clientRequests: weight)
       requests += weight
       byClient[sample.client, default: 0] += weight
-      if !target.key.isEmpty {
-        let isSingle: Bool = counts[sample.hash] == 1
-        if isSingle { singles += 1 }
-        if !isSingle || singles <= Limits.activityRows { hotKeys.append(row) }
-      }
-      row.target = target.container
-      row.hash = target.name.withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: target.isLog ? 1 : 0) }
       // Consecutive samples are mostly of one map and client.
       if let last: Int = maps.indices.last, maps[last].hash == row.hash, maps[last].client == row.client {
         maps[last].add(row)
@@ -63,6 +66,11 @@ extension ActivityReport {
       } else {
         maps.append(row)
       }
+      let isSingle: Bool = counts[bucket(sample.hash)] == 1
+      guard !container.isLog, !isSingle || singles < Limits.activityRows else { continue }
+      if isSingle { singles += 1 }
+      (row.target, row.hash) = (sampler.target(of: sample), sample.hash)
+      if !row.target.key.isEmpty { hotKeys.append(row) }
     }
     hotKeys = Self.combine(Self.combine(hotKeys, byClient: true))
     maps = Self.combine(Self.combine(maps, byClient: true))
