@@ -129,7 +129,8 @@ extension Core {
   private mutating func release(_ connection: UnsafeMutablePointer<Connection>) {
     connection.pointee.peer!.pointee.link = -1
     links.connectionCount -= 1
-    connections.enter(connection, connection.pointee.peer!.pointee.isInValue ? .body : .idle, &shard)
+    let phase: Connection.Phase = connection.pointee.input.isEmpty ? .idle : .head
+    connections.enter(connection, connection.pointee.peer!.pointee.isInValue ? .body : phase, &shard)
   }
 
   // MARK: Members
