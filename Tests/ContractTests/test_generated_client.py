@@ -78,6 +78,7 @@ def use_keys(api, models, kind, *path):
 def use_maps(api, models):
     settings = models.MapSettings(mode=models.MapSettingsMode.ATOMIC, ttl=3600)
     assert api("put_map_settings", 200, "bank", body=settings).parsed.settings.ttl == "1h"
+    assert api("patch_map_settings", 200, "bank", body=models.MapSettings(evict=False)).parsed.settings.ttl == "1h"
     kinds = models.BatchOperationOp
     operations = [models.BatchOperation(op=kinds.PUT, key="n", value="1", map_="bank")] + [
         models.BatchOperation(op=kind, key="n", map_="bank") for kind in (kinds.INCR, kinds.GET, kinds.DELETE)]
