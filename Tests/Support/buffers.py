@@ -19,8 +19,7 @@ def peak_bytes(node):
 
 
 def full_node(start, cores):
-    """It relies on its ledger alone, and does not read its resident memory."""
-    node = start("--cores", str(cores), "--threads", "all", memory="128MiB", limits={"sampleMemory": 0})
+    node = start("--cores", str(cores), "--threads", "all", memory="128MiB")
     assert set(put_all(node, PATHS, VALUE) + put_all(node, ["/v1/maps/m/large"], LARGE)) == {201}
     assert set(statuses(node, [request("POST", "/v1/logs/l", VALUE)] * 500)) == {201}
     fill(node, "/", bytes(20_000))
