@@ -136,7 +136,7 @@ struct TaskTests {
   func settings() throws {
     var context = FakeContext()
     let name = context.shard.turn.scratch.copy(Array("m".utf8))
-    try MapSettingsTask(name, MapSettings(), sync: .inherited, &context).start(&context)
+    try MapSettingsTask(name, .restore(MapSettings()), sync: .inherited, &context).start(&context)
     let (early, asked) = (context.responses.count, context.submitted.count)
     #expect(early == 0 && asked == 1)
     context.give(OperationResult(status: .ok), to: 0)
