@@ -2,6 +2,8 @@ import ControlPlane
 import Testing
 import Wire
 
+import struct Engine.Core
+
 @testable import Simulator
 @testable import enum Topology.Mutation
 
@@ -12,6 +14,8 @@ import Wire
     .recoversFromMassCrash, .recoversWithOperator, .staysReady,
   ]
 
+  static let leakCatcher: Violation.Invariant = .returnsMemory
+
   /// Three ready nodes with some confirmed keys.
   private func cluster(_ features: Set<Feature> = []) -> (World, MixedRun) {
     var options: SimulationOptions = .mixed(1, with: features, without: Set(Feature.allCases).subtracting(features))
@@ -20,6 +24,17 @@ import Wire
     let run: MixedRun = world.mixed!
     world.startMixed(run)
     return (world, run)
+  }
+
+  @Test("a reservation that is never returned is caught")
+  func leakedReservation() {
+    var (world, _): (World, MixedRun) = cluster()
+    world.workload.isOver = true
+    world.expectReturnedMemory()
+    #expect(world.checker.violation == nil)
+    world.hosts[0].machine!.cores[0].connections.memory.adjust(.pages, by: 1)
+    world.expectReturnedMemory()
+    #expect(world.checker.violation?.invariant == Self.leakCatcher)
   }
 
   @Test("a crash within the promise passes the audit, and a second one is not injected")

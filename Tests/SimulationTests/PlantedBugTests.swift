@@ -253,7 +253,8 @@
         Self.plants.flatMap(\.catchers) + (Self.rules + Self.promises).flatMap(\.catchers)
         + LibraryTests.plants.flatMap(\.catchers) + ZoneOutageTests.catchers
         + PartialFaultTests.bugs.map(\.catcher) + [RestartTests.catcher]
-      let planted: [Violation.Invariant] = MixedModeTests.catchers + PipelineOrderTests.catchers
+      let planted: [Violation.Invariant] =
+        MixedModeTests.catchers + PipelineOrderTests.catchers + [MixedModeTests.leakCatcher]
       #expect(Set(Violation.Invariant.allCases).subtracting(caught).subtracting(planted) == [])
     }
 

@@ -138,7 +138,7 @@ extension World {
     history.truncate(at: exceededAt)
   }
 
-  private mutating func expectReturnedMemory() {
+  mutating func expectReturnedMemory() {
     for host in hosts.indices {
       let isReturned: Bool = wait(seconds: 60) { world in
         guard let machine: Machine = world.hosts[host].machine else { return true }
