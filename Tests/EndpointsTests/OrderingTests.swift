@@ -89,6 +89,18 @@ struct OrderingTests {
     }
   }
 
+  @Test("a read follows a write even if only the core of the key has a lease")
+  func coresDisagreeOnLease() {
+    let cluster = TestCluster(3, cores: 2, factor: 3)
+    cluster.govern()
+    let node = cluster.nodes[0]
+    cluster.advance(node.limits.clusterWait + 100)
+    node.cores[0].shard.cluster.hasLease = false
+    let (_, results) = send(cluster.key(of: 1, core: 1), to: node, by: .http)
+    cluster.settle()
+    #expect(results().1 == ["one", "two"])
+  }
+
   @Test("a node that has neither the partition nor a lease returns a relayed write, as it does a read")
   func writeAtWrongNode() {
     let cluster = TestCluster(2, factor: 2)

@@ -42,9 +42,11 @@ extension Core {
     }
     if ownerAnswers { return Destination(owner: route.owner).rawValue }
     if isLocal { return anyCopy(partition) }
-    // A copy may know enough of what a majority has.
-    let isCommitted = operation.pointee.options.readLevel == .committed
-    return isCommitted && route.isReadable ? shard.core(of: partition) : Destination(owner: route.owner).rawValue
+    // A copy may know enough of what a majority has. The read must not overtake writes that the owner may yet confirm.
+    let mayUseCopy: Bool =
+      operation.pointee.options.readLevel == .committed && route.isReadable
+      && (route.owner < 0 || links[Int(route.owner)].pointee.operations == 0)
+    return mayUseCopy ? shard.core(of: partition) : Destination(owner: route.owner).rawValue
   }
 
   /// Another node that has all of the partition, for a read while its owner can't be asked.

@@ -13,7 +13,7 @@ extension UnsafeMutablePointer where Pointee == Connection {
 
   @inline(__always)
   func noteWrite(_ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) {
-    guard shard.cluster.routes.hasPeers, !operation.pointee.isRelayed, shard.mayDelayWrites else { return }
+    guard shard.cluster.routes.hasPeers, !operation.pointee.isRelayed else { return }
     if pointee.pendingWrites.isExpiryDue { expireWrites() }
     let key: KeyRef = operation.pointee.key
     pointee.pendingWrites.insert(operation.pointee.kind == .batch ? key.atomicMapHash : key.hash)
@@ -57,9 +57,4 @@ extension Operation {
     copy.pointee.readAtOwner()
     return UnsafePointer(copy)
   }
-}
-
-extension Shard {
-  /// False if the node refuses all writes at once.
-  @inline(__always) fileprivate var mayDelayWrites: Bool { cluster.hasLease || awaitsLease() || cluster.isLeaving }
 }
