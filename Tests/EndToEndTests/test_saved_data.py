@@ -98,6 +98,20 @@ def test_a_copy_of_a_directory_gets_an_id_of_its_own(site):
     until(lambda: len(ids()) == 2, "the ids differ", 30)
 
 
+def test_a_node_on_a_backup_of_a_running_member_keeps_the_old_journal(site):
+    run_alone(site, 0, "/deleted-by-mistake")
+    backup, saved = site.folder / "1", site.folder / "saved.kvd"
+    shutil.copytree(site.folder / "0", backup)
+    segments = site.files(1, "journal-*")
+    node, = site.start(0)
+    assert node.call("DELETE", "/deleted-by-mistake").status == 204
+    copy, = site.start(1)
+    until(lambda: not any(path.exists() for path in segments), "the journal is replaced", 30)
+    kill([copy])
+    assert run_kvd("snapshot", str(saved), "--from", str(backup), "--set-aside", "before-loss").returncode == 0
+    assert b"deleted-by-mistake" in saved.read_bytes()
+
+
 def test_an_empty_node_waits_for_one_that_verifies_its_snapshot(site):
     run_alone(site, 0, "/k")
     site.drop_journals(0)

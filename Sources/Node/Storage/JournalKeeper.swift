@@ -110,7 +110,9 @@ struct JournalKeeper {
       channel.update { $0.send(.promise(RunPromise(topology))) }
     }
     guard isOpen, !isRaising else { return }
-    if hasInherited, !keepsInherited, isAhead || topology.hasLostData(since: contents) {
+    if hasInherited, !keepsInherited,
+      isAhead || topology.hasLostData(since: contents) || topology.runsOnCopy(context.node)
+    {
       keepsInherited = true
       channel.update { $0.send(.keepInherited) }
     }
@@ -180,6 +182,16 @@ extension Topology {
   fileprivate func hasRepeated(_ attempt: Topology) -> Bool {
     attempt.hasOnlyRestoredData && attempt.isFoundedFromJournals && attempt.journalBase == journalBase
       && history.continues(attempt.recovery.source?.rank.generation)
+  }
+
+  /// Whether a node's directory is a copy of a running member's, and so may be a backup. An owner that has added the
+  /// node to a synced set cannot be its dead predecessor.
+  fileprivate func runsOnCopy(_ node: NodeID) -> Bool {
+    guard let own: MemberSlot = slot(of: node), let journal: NodeID = member(node)?.journal else { return false }
+    return members.indices.map(MemberSlot.init).contains { other in
+      other != own && members[Int(other)]?.journal == journal
+        && partitions.contains { $0.owner == other && $0.synced.contains(own) }
+    }
   }
 
   /// Whether a journal has changes beyond the second that a restart may lose.
