@@ -86,6 +86,8 @@ package struct JournalQueue: Sendable {
     /// The index of that manifest, and the last promise that this process has synced.
     package internal(set) var manifestIndex: LogIndex = LogIndex(0)
     package internal(set) var promise: RunPromise?
+    /// The last synced stamp; see `JournalQueue.stamp`.
+    package internal(set) var stamp: UInt64 = 0
     /// Whether the checkpoint must get its share of the disk even if changes fall behind.
     package internal(set) var isCheckpointUrgent: Bool = false
     package internal(set) var isSealed = false
@@ -124,6 +126,8 @@ package struct JournalQueue: Sendable {
   package var missingFile: String?
   /// Whether a client has asked for a synced write.
   package var usesSync: Bool = false
+  /// The stamp that a snapshot waits for.
+  package var awaitedStamp: UInt64 = 0
   /// The version of the topology that shards must have before they submit; nil until the journal is opened.
   private var openVersion: UInt64?
   /// A version of the topology; see `isBarrierSynced`.

@@ -85,7 +85,7 @@ package final class JournalWorker {
     status.steps += 1
     status.isBusy = next <= now
     (status.held, status.current) = (files.index.held, files.index.current)
-    status.highestEpoch = files.index.highestEpoch
+    (status.highestEpoch, status.stamp) = (files.index.highestEpoch, files.index.stamp)
     (status.bytes, status.isSealed) = (files.bytes, status.hasManifest && files.list.isSealed && status.failure == nil)
     channel.update { queue in
       queue.status = status

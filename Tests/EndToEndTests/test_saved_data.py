@@ -131,6 +131,21 @@ def test_an_empty_node_waits_for_one_that_opens_its_directory(site):
     assert get(empty, "/k") == b"v"
 
 
+def test_a_crash_just_after_a_snapshot_sets_nothing_aside(site):
+    node, = site.start(0, every="1s")
+    put(node, "/k", b"0")
+    until_saved(node)
+    earlier = site.files(0)
+    while site.files(0)[-1] in earlier:
+        put(node, "/k?op=incr&sync=true", b"")
+    kill([node])
+    node, = site.start(0, every="1s")
+    for value in b"a", b"b":
+        put(node, "/k", value)
+        until_saved(node)
+    assert site.files(0, "*.before-loss") == []
+
+
 def test_a_snapshot_that_is_ahead_of_the_journal_is_set_aside(site):
     node, = site.start(0, every="1s")
     put(node, "/early?sync=true", b"v")

@@ -52,9 +52,19 @@ package final class DiskWorker {
     let startedAt: UInt64
   }
 
+  private struct VerifiedDraft {
+    let draft: any Draft
+    let info: SnapshotInfo
+    let entry: DataDirectory.Entry
+    let duplicate: DataDirectory.Entry?
+    /// Nanoseconds for which it has waited for the journal.
+    var waited: UInt64 = 0
+  }
+
   private enum Transfer {
     /// Without a draft, the data is only compared with the newest snapshot.
     case save(Save, (any Draft)?)
+    case commit(VerifiedDraft)
     case restore
   }
 
@@ -84,6 +94,8 @@ package final class DiskWorker {
   private static var syncBytes: Int { 64 << 20 }
   /// How long a cluster may be unavailable before the operator is told that the restore waits.
   private static var warningDelay: UInt64 { 30_000_000_000 }
+  /// A healthy journal is at most this far behind.
+  private static var journalLag: UInt64 { 1_000_000_000 }
 
   /// Opens the data directory.
   ///
@@ -135,7 +147,12 @@ package final class DiskWorker {
   }
 
   /// Continues after `Step.sleep`.
-  package func resume(wall: UInt64) -> Step { attempt { () throws(StorageError) in try sendNextRequest(wall: wall) } }
+  package func resume(wall: UInt64) -> Step {
+    attempt { () throws(StorageError) in
+      if case .commit(let draft) = transfer { return try commit(draft) }
+      return try sendNextRequest(wall: wall)
+    }
+  }
 
   /// Tells the node that the disk is not the reason for a delay. The driver calls it while it waits for a response.
   package func heartbeat() { report(.progress(percent: loader?.percent ?? 0)) }
@@ -219,9 +236,27 @@ package final class DiskWorker {
     guard let draft else { return try begin(save) }
     let info: SnapshotInfo = try verify(draft.path, wall: wall).info
     let entry = DataDirectory.Entry(generation: save.generation, time: info.origin.time, isFinal: save.isFinal)
-    try directory!.commit(draft, as: entry, replacing: duplicate?.entry)
-    lastSaved = (entry, fingerprint.value)
-    return finish(.saved(info))
+    return try commit(VerifiedDraft(draft: draft, info: info, entry: entry, duplicate: duplicate?.entry))
+  }
+
+  /// Waits for the journal to reach the snapshot's last write. After a crash, a snapshot that is ahead is set aside.
+  private func commit(_ verified: VerifiedDraft) throws(StorageError) -> Step {
+    var isAhead: Bool = false
+    if !verified.entry.isFinal, verified.waited < Self.journalLag {
+      options.journal?.channel.update { queue in
+        queue.awaitedStamp = verified.info.lastWrite
+        isAhead = queue.isOpen && queue.status.stamp < queue.awaitedStamp
+      }
+    }
+    guard !isAhead else {
+      var waiting: VerifiedDraft = verified
+      waiting.waited += Self.journalLag / 20
+      transfer = .commit(waiting)
+      return .sleep(waiting.waited - verified.waited)
+    }
+    try directory!.commit(verified.draft, as: verified.entry, replacing: verified.duplicate)
+    lastSaved = (verified.entry, fingerprint.value)
+    return finish(.saved(verified.info))
   }
 
   /// The newest snapshot, if it was saved with the data that was just received.

@@ -144,8 +144,9 @@ struct JournalKeeper {
     channel.update { queue in
       let batches: UInt64 = queue.lanes.reduce(0) { $0 + $1.submitted }
       let hasChanges: Bool = batches != stamped.batches || recordedVersion != stamped.version
-      guard hasChanges || status.current != .all else { return }
-      let isDue: Bool = context.now >= stamped.now + (hasChanges ? Self.stampInterval : idleInterval)
+      let isAwaited: Bool = exchange(&queue.awaitedStamp, with: 0) > status.stamp
+      guard isAwaited || hasChanges || status.current != .all else { return }
+      let isDue: Bool = isAwaited || context.now >= stamped.now + (hasChanges ? Self.stampInterval : idleInterval)
       if isDue { stamped = (recordedVersion, batches, context.now) }
       queue.stamp(time: context.time, needsCommit: isDue, now: context.now)
     }
