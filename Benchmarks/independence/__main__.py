@@ -47,7 +47,7 @@ def total(profile: Profile) -> float:
 class Cell:
     small: Profile
     large: Profile
-    # Whether heartbeats or a violation in the idle row can explain this cell's growth.
+    # Whether a violation in the idle row can explain this cell's growth.
     is_inconclusive: bool = False
 
     @property
@@ -124,7 +124,6 @@ def measure_column(binary: Path, column: Column, rows: list[str]) -> dict[str, C
             if row != IDLE and cell.is_violation:
                 background = total(cells[IDLE].large) * cell.large.seconds
                 cell.is_inconclusive = total(cell.large) - background <= MAXIMUM_GROWTH * total(cell.small)
-        cells[IDLE].is_inconclusive = column.has_heartbeats
     return cells
 
 

@@ -19,8 +19,6 @@ class Column:
     size: int
     grow: Growth
     has_tokens: bool = False
-    # Each item gets the heartbeats that the manual promises, so the idle cost has to grow.
-    has_heartbeats: bool = False
 
 
 def stored(method: str, target: str, body: str, depth: int = 100) -> Growth:
@@ -74,13 +72,12 @@ COLUMNS = {
     "maps": Column(400, stored("PUT", "/v1/maps/other{}/key", "v")),
     "quotas": Column(100, stored("PUT", "/v1/maps/other{}", '{"ttl":"1h","evict":true,"quota":"1MiB"}', depth=16)),
     "logs": Column(10_000, logs),
-    "watchers": Column(1000, clients("/v1/watch?map=plain&prefix=other{}/&from=now", is_stream=True),
-                       has_heartbeats=True),
-    "watched-maps": Column(100, clients("/v1/watch?map=other{}&from=now", is_stream=True), has_heartbeats=True),
+    "watchers": Column(1000, clients("/v1/watch?map=plain&prefix=other{}/&from=now", is_stream=True)),
+    "watched-maps": Column(100, clients("/v1/watch?map=other{}&from=now", is_stream=True)),
     "polls": Column(1000, clients(MAP + "/other{}?wait=1h", is_poll=True)),
     "atomic-polls": Column(1000, clients(ATOMIC + "/other{}?wait=1h", is_poll=True)),
     "log-polls": Column(1000, clients("/v1/logs/other{}?wait=1h", is_poll=True)),
-    "log-streams": Column(1000, clients("/v1/logs/other{}", is_stream=True), has_heartbeats=True),
+    "log-streams": Column(1000, clients("/v1/logs/other{}", is_stream=True)),
     "connections": Column(1000, clients(MAP + "/key")),
     "tokens": Column(100, tokens, has_tokens=True),
 }

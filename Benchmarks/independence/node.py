@@ -110,7 +110,8 @@ def started(binary: Path, has_tokens: bool) -> Iterator[Node]:
     with tempfile.TemporaryDirectory(prefix="kvd-costs-") as name, ExitStack() as resources:
         folder, port, peer = Path(name), machine.free_port(), machine.free_port()
         config = folder / "config.json"
-        config.write_text(json.dumps({"limits": {"idleTimeout": 3_600_000}}))
+        # Heartbeats are a service to the streams themselves, and Valgrind would spread them over all samples.
+        config.write_text(json.dumps({"limits": {"idleTimeout": 3_600_000, "streamHeartbeat": 3_600_000}}))
         command = [*callgrind.Counter(folder).command, "--instr-atstart=no", "--dump-line=no", binary, "serve",
                    "--io", "epoll", "--cores", "1", "--memory", "2GiB", "--config", config, "--discovery", "off",
                    "--cluster", f"costs-{port}", "--http", f"127.0.0.1:{port}", "--peer", f"127.0.0.1:{peer}"]

@@ -144,6 +144,8 @@ package struct Limits: Sendable, Equatable {
   package var idleTimeout = 120_000
   /// Without any progress of an answer being taken by its client (closed beyond).
   package var sendTimeout = 30_000
+  /// The longest silence of an event stream.
+  package var streamHeartbeat: Int = 15_000
   /// How long a connection drains after an error before it is closed, so that the client can read the answer.
   package var lingerTimeout = 2_000
   /// How long a request waits in all if its client has closed the connection or its sending half, whatever it asked
@@ -280,6 +282,7 @@ extension Limits {
     Limit("bodyTimeout", \.bodyTimeout, 1...604_800_000),
     Limit("idleTimeout", \.idleTimeout, 1...604_800_000),
     Limit("sendTimeout", \.sendTimeout, 1...604_800_000),
+    Limit("streamHeartbeat", \.streamHeartbeat, 1000...3_600_000),
     Limit("lingerTimeout", \.lingerTimeout, 1...604_800_000),
     Limit("halfCloseTimeout", \.halfCloseTimeout, 1...604_800_000),
     Limit("clusterWait", \.clusterWait, 1...604_800_000),

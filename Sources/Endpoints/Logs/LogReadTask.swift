@@ -16,8 +16,6 @@ final class LogReadTask: HTTPTask, RequestTask {
   private var stream: StreamedResponse?
   private var isReading = false
 
-  /// Milliseconds after which an idle stream sends a heartbeat.
-  private static var heartbeat: UInt64 { 15_000 }
   /// Bytes of messages in a page of a stream.
   private static var streamBytes: UInt32 { 32 << 10 }
   /// Bytes of a page beyond which long polls share it, since one append wakes all of them.
@@ -67,7 +65,7 @@ final class LogReadTask: HTTPTask, RequestTask {
     }
     if isStream {
       try reader.follow(after: request.head.pointee.field("last-event-id", in: request.bytes))
-      (reader.range.bytes, reader.timeout) = (Self.streamBytes, Self.heartbeat)
+      (reader.range.bytes, reader.timeout) = (Self.streamBytes, UInt64(context.limits.streamHeartbeat))
     } else {
       // New messages are awaited at the owner, as new values of keys are.
       if isLocal, reader.timeout == 0 { reader.source = .copy }

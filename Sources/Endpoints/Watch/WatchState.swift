@@ -25,11 +25,8 @@ struct WatchState {
   private static var urgentClients: Int { 4 }
   /// Readers that continue in one turn: each may scan all logs.
   private static var readersPerTurn: Int { 8 }
-  /// The duration of a whole sweep, and the shortest interval between its steps (nanoseconds).
-  private static var sweepPeriod: UInt64 { 5_000_000_000 }
+  /// The shortest interval between the steps of a sweep (nanoseconds).
   private static var sweepInterval: UInt64 { 10_000_000 }
-  /// Nanoseconds of silence after which the sweep sends a heartbeat. The manual promises one every 15 s.
-  private static var silence: UInt64 { 7_500_000_000 }
 
   /// When a turn is needed (monotonic nanoseconds).
   @inline(__always) var deadline: UInt64 {
@@ -117,6 +114,8 @@ struct WatchState {
   /// Sends heartbeats to a few members, and closes a few expired channels.
   private static func sweep(_ context: inout some TaskHost) {
     let (state, now): (EndpointState, UInt64) = (context.state, context.monotonic)
+    let heartbeat: UInt64 = UInt64(context.limits.streamHeartbeat) * 1_000_000
+    let (sweepPeriod, silence): (UInt64, UInt64) = (heartbeat / 3, heartbeat / 2)
     let count: UInt64 = UInt64(max(state.watches.members.count, state.watches.idleChannels.count))
     state.watches.nextSweep = count == 0 ? .max : now + max(sweepInterval, sweepPeriod / count)
     for _ in 0...count / (sweepPeriod / sweepInterval) {
