@@ -19,7 +19,8 @@ def peak_bytes(node):
 
 
 def full_node(start, cores):
-    node = start("--cores", str(cores), "--threads", "all", memory="128MiB")
+    """The ledger alone has to keep its bound, without samples of the resident memory."""
+    node = start("--cores", str(cores), "--threads", "all", memory="128MiB", limits={"sampleMemory": 0})
     assert set(put_all(node, PATHS, VALUE) + put_all(node, ["/v1/maps/m/large"], LARGE)) == {201}
     assert set(statuses(node, [request("POST", "/v1/logs/l", VALUE)] * 500)) == {201}
     fill(node, "/", bytes(20_000))

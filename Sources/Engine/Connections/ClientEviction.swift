@@ -43,7 +43,7 @@ struct ClientEviction {
 
   /// The bytes that closing a connection frees at once. What it has reserved in a `BufferPool` is bounded there.
   private static func footprint(of connection: UnsafeMutablePointer<Connection>) -> Int {
-    let kept: Int = min(connection.pointee.input.capacity, connection.pointee.input.count + 256 << 10)
+    let kept: Int = connection.pointee.input.count + connection.pointee.input.slack
     let input: Int = kept + (connection.pointee.body?.pointee.collected.count ?? 0)
     let reserved: Int = connection.pointee.body?.pointee.reserved ?? connection.pointee.peer?.pointee.reserved ?? 0
     var bytes: Int = (reserved > 0 ? 0 : input) + (connection.pointee.isEncrypted ? tlsBytes : 0)

@@ -141,6 +141,8 @@ struct ByteQueue {
   var bytes: UnsafeRawPointer? { UnsafeRawPointer(base) }
 
   @inline(__always) var isEmpty: Bool { count == 0 }
+  /// The unused capacity that may be resident. Pages of a large buffer that were never written are not.
+  var slack: Int { min(capacity - count, 256 << 10) }
 
   mutating func append(_ bytes: UnsafeRawPointer, _ added: Int) {
     if count + added > capacity { reserve(count + added) }

@@ -27,7 +27,10 @@ extension Connections {
   /// Updates `inputBytes` after a connection's input has changed. An incomplete frame counts as in transit.
   @inline(never)
   mutating func countInput(_ connection: UnsafeMutablePointer<Connection>) {
-    let bytes: Int = max(0, connection.pointee.input.count - (connection.pointee.peer?.pointee.counted ?? 0))
+    var bytes: Int = max(0, connection.pointee.input.count - (connection.pointee.peer?.pointee.counted ?? 0))
+    if connection.pointee.client == .http {
+      bytes += connection.pointee.input.slack + (connection.pointee.body?.pointee.collected.slack ?? 0)
+    }
     inputBytes += bytes - exchange(&connection.pointee.countedInput, with: bytes)
   }
 

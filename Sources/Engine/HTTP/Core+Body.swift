@@ -50,7 +50,7 @@ extension Core {
       fail(connection, error, route: .other)
       return count
     }
-    if body.pointee.isComplete { completeBody(connection, body) }
+    if body.pointee.isComplete { completeBody(connection, body) } else { connections.countInput(connection) }
     return used
   }
 
