@@ -112,6 +112,16 @@ extension CoreLedger {
     #expect(owners == [.task(1), .task(3), .task(4), .task(2)])
   }
 
+  @Test("an explicit timeout ends a wait anywhere in the queue")
+  func explicitTimeout() {
+    var core = CoreLedger(smallPlan, shared: shared)
+    let granted = [core.claim(1), core.claim(2), core.claim(3)]
+    #expect(granted == [true, false, false])
+    core.limitWait(of: .task(3), in: .pages, to: 100)
+    let owners = [99, 100, 101].map { core.takeNext(now: $0)?.owner }
+    #expect(owners == [nil, .task(3), nil])
+  }
+
   @Test("a request that has waited too long is refused, and its core leaves the queue")
   func timeout() {
     var core: CoreLedger = CoreLedger(smallPlan, shared: shared)

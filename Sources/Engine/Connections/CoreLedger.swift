@@ -15,6 +15,8 @@ package struct CoreLedger {
     /// When it is refused (monotonic milliseconds).
     let deadline: UInt64
     var isBrief: Bool = false
+    /// When the client's own `timeout` ends.
+    var expiry: UInt64 = .max
   }
 
   private let core: Int
@@ -27,6 +29,8 @@ package struct CoreLedger {
   private var grant: Claim?
   /// When `takeNext` is due (monotonic nanoseconds); `.max` while there is no claim.
   private(set) var deadline: UInt64 = .max
+  /// No `Claim.expiry` is earlier.
+  private var nextExpiry: UInt64 = .max
   /// Bytes of response that are expected for each byte of a batch; nil until one that reads has finished.
   private var expansion: Int?
   /// The most that one body reserves, so that a few slow uploads cannot block all others.
@@ -100,6 +104,12 @@ package struct CoreLedger {
     deadline = 0
   }
 
+  /// Ends the wait that an owner has just begun at this time at the latest (monotonic milliseconds).
+  package mutating func limitWait(of owner: Owner, in pool: BufferPool, to expiry: UInt64) {
+    guard let index: Int = waiting[pool.rawValue].lastIndex(where: { $0.owner == owner }) else { return }
+    (waiting[pool.rawValue][index].expiry, nextExpiry) = (expiry, min(nextExpiry, expiry))
+  }
+
   /// Returns the bytes that were just reserved for an owner, who releases them with `adjust`; 0 if there are none.
   package mutating func takeGrant(in pool: BufferPool, for owner: Owner) -> Int {
     guard let held = grant, held.owner == owner, held.pool == pool else { return 0 }
@@ -135,16 +145,26 @@ package struct CoreLedger {
     if let held = grant.take() { adjust(held.pool, by: -held.bytes) }
   }
 
+  private mutating func moveExpiredToFront(now: UInt64) {
+    nextExpiry = .max
+    for index in waiting.indices {
+      let rest: [Claim] = waiting[index].filter { $0.expiry > now }
+      nextExpiry = rest.reduce(nextExpiry) { min($0, $1.expiry) }
+      waiting[index] = (waiting[index].filter { $0.expiry <= now } + rest)[...]
+    }
+  }
+
   /// The next owner to resume: it has a grant, or has waited too long. `now` is in monotonic milliseconds.
   mutating func takeNext(now: UInt64) -> (owner: Owner, pool: BufferPool, isLate: Bool)? {
     releaseGrant()
+    if now >= nextExpiry { moveExpiredToFront(now: now) }
     deadline = .max
     for index in waiting.indices {
       guard let claim = waiting[index].first else { continue }
       let isGranted: Bool = reserve(claim)
-      guard isGranted || now >= claim.deadline else {
+      guard isGranted || now >= min(claim.deadline, claim.expiry) else {
         // Nothing signals that the store has freed memory.
-        deadline = min(deadline, min(claim.deadline, now + 250) * 1_000_000)
+        deadline = min(deadline, min(claim.deadline, nextExpiry, now + 250) * 1_000_000)
         continue
       }
       waiting[index].removeFirst()

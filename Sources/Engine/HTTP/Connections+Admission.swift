@@ -2,7 +2,7 @@ import Basics
 import ServerWire
 import Wire
 
-// The memory that an HTTP request reserves. Both functions return true if they have blocked the connection.
+// The memory that an HTTP request reserves. All functions return true if they have blocked the connection.
 extension Connections {
   /// For a request of which `count` bytes have arrived, including its whole head.
   @inline(never)
@@ -15,13 +15,13 @@ extension Connections {
     if length <= count - Int(head.pointee.headCount) {
       return endpoints.isBatch(head, bytes)
         && mustWait(
-          connection, for: memory.estimate(ofBatch: length, shard.limits), in: .batches,
+          connection, request: (head, bytes), for: memory.estimate(ofBatch: length, shard.limits), in: .batches,
           isBrief: length <= Limits.smallBody, &shard)
     }
     // A shard receives values straight into its store.
     let isStored: Bool = head.pointee.method == .put && !shard.partitions.isEmpty
     return length > Limits.largeValue && !isStored
-      && mustWait(connection, for: min(length, memory.largestBodyClaim), in: .bodies, &shard)
+      && mustWait(connection, request: (head, bytes), for: min(length, memory.largestBodyClaim), in: .bodies, &shard)
   }
 
   /// For the next `count` bytes of a body.
@@ -29,18 +29,39 @@ extension Connections {
     _ connection: UnsafeMutablePointer<Connection>, _ body: UnsafeMutablePointer<BodyState>, _ count: Int,
     _ endpoints: EndpointTable, _ shard: inout Shard
   ) -> Bool {
+    let request: Request = (
+      UnsafePointer(body.pointer(to: \.head)!),
+      UnsafePointer(body.pointee.headBytes.assumingMemoryBound(to: UInt8.self))
+    )
     let isChunked: Bool = body.pointee.head.chunked
     let length: Int = isChunked ? body.pointee.received + count : body.pointee.head.contentLength
     if length > Limits.largeValue, body.pointee.reserved == 0, body.pointee.staged == nil || shard.partitions.isEmpty {
       let bytes: Int = min(isChunked ? min(body.pointee.limit.bytes, 1 << 20) : length, memory.largestBodyClaim)
-      if mustWait(connection, for: bytes, in: .bodies, &shard) { return true }
+      if mustWait(connection, request: request, for: bytes, in: .bodies, &shard) { return true }
       body.pointee.reserved = memory.takeGrant(in: .bodies, for: .connection(connection.pointee.id))
     }
     return (isChunked || count >= body.pointee.remaining)
-      && endpoints.isBatch(&body.pointee.head, body.pointee.headBytes.assumingMemoryBound(to: UInt8.self))
+      && endpoints.isBatch(request.head, request.bytes)
       && mustWait(
-        connection, for: memory.estimate(ofBatch: length, shard.limits), in: .batches,
+        connection, request: request, for: memory.estimate(ofBatch: length, shard.limits), in: .batches,
         isBrief: length <= Limits.smallBody, &shard)
+  }
+
+  private typealias Request = (head: UnsafePointer<RequestHead>, bytes: UnsafePointer<UInt8>)
+
+  private mutating func mustWait(
+    _ connection: UnsafeMutablePointer<Connection>, request: Request, for bytes: Int, in pool: BufferPool,
+    isBrief: Bool = false, _ shard: inout Shard
+  ) -> Bool {
+    guard mustWait(connection, for: bytes, in: pool, isBrief: isBrief, &shard) else { return false }
+    // An invalid query is refused after the wait.
+    try? shard.readQuery(request.head, request.bytes) { shard, name, value in
+      guard name.equals("timeout"), let timeout: UInt64 = value.asDuration, timeout < shard.limits.bodyTimeout else {
+        return
+      }
+      memory.limitWait(of: .connection(connection.pointee.id), in: pool, to: shard.monotonicMilliseconds + timeout)
+    }
+    return true
   }
 }
 
