@@ -14,6 +14,6 @@ extension ControlPlane {
   /// Those that are done, or can't be any more, are asked for no longer.
   func forgetMapRequests() {
     guard !mapRequests.isEmpty, let topology else { return }
-    mapRequests.removeAll { topology.settings(of: $0.name).version != $0.settings.version }
+    mapRequests.removeAll { topology.position(for: $0) == nil }
   }
 }

@@ -76,6 +76,8 @@ package enum Feature: CaseIterable, Sendable {
   case eligibleCopies
   /// Rosters, disk sets and promised generations: a command and a field of the topology.
   case diskSets
+  /// Listings by `RangeQuery`, and the freeing of deleted logs and map settings.
+  case rangeQueries, reclaimedNames
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -89,7 +91,7 @@ package enum Feature: CaseIterable, Sendable {
     case .restarts, .summaries, .zones, .confirmedSettings: 2
     case .overdrafts, .readReports, .mapMemory, .syncedWrites, .snapshotRanges: 3
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory, .activity: 3
-    case .writeFloor, .eligibleCopies, .diskSets: 4
+    case .writeFloor, .eligibleCopies, .diskSets, .rangeQueries, .reclaimedNames: 4
     }
   }
 }

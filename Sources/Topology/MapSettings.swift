@@ -38,11 +38,15 @@ package struct MapSettings: Equatable, Sendable {
   package var quota: UInt64 = 0
   /// Whether every write is confirmed only once it is on disk. Needs `Feature.syncedWrites`.
   package var syncs = false
-  /// How many times the map's settings were set. In a command: how many times they must have been set before.
+  /// Rises with each change. In a command: the version that it replaces, or for a new entry the highest one of any map.
   package var version: UInt64 = 0
 
   /// Whether it has settings that need `Feature.mapMemory`.
   package var limitsMemory: Bool { evicts != nil || quota > 0 }
+  /// Whether the map behaves like one without settings.
+  package var isDefault: Bool {
+    replicas == 0 && mode == .replicated && timeToLive == 0 && history == 0 && !limitsMemory && !syncs
+  }
 
   package init() {}
 }
@@ -68,20 +72,36 @@ extension Topology {
     maps.first { $0.name == name }?.settings ?? MapSettings()
   }
 
-  /// Sets a map's settings, if they weren't set since whoever asks for it looked: so it happens at most once.
-  mutating func set(_ entry: MapEntry) -> Bool {
-    guard entry.settings.version == settings(of: entry.name).version else { return false }
-    var new = entry
-    new.settings.version += 1
-    if let place = maps.firstIndex(where: { $0.name == entry.name }) {
-      maps[place] = new
-    } else {
-      guard maps.count < Topology.maximumMaps else { return false }
-      maps.append(new)
+  /// Where a change of settings goes in `maps`; nil if the table is full, or if the map has changed since it was proposed.
+  ///
+  /// In a full table, a new map replaces the oldest entry with default settings. The proposal must not be older than that
+  /// entry, so it cannot apply a second time after its own entry was replaced.
+  package func position(for entry: MapEntry) -> Int? {
+    if let own: Int = maps.firstIndex(where: { $0.name == entry.name }) {
+      return maps[own].settings.version == entry.settings.version ? own : nil
     }
+    guard permits(.reclaimedNames) else {
+      return entry.settings.version == 0 && maps.count < Self.maximumMaps ? maps.count : nil
+    }
+    guard maps.count >= Self.maximumMaps else { return maps.count }
+    return maps.indices.filter { maps[$0].settings.isDefault && maps[$0].settings.version <= entry.settings.version }
+      .min { maps[$0].settings.version < maps[$1].settings.version }
+  }
+
+  /// Sets a map's settings, at most once for each proposal.
+  mutating func set(_ entry: MapEntry) -> Bool {
+    guard let position: Int = position(for: entry) else { return false }
+    var new = entry
+    new.settings.version = max(entry.settings.version, permits(.reclaimedNames) ? maps.highestVersion : 0) + 1
+    if position < maps.count { maps[position] = new } else { maps.append(new) }
     requireDurableSettings()
     return true
   }
+}
+
+extension [MapEntry] {
+  /// The highest version of any map's settings.
+  package var highestVersion: UInt64 { reduce(0) { Swift.max($0, $1.settings.version) } }
 }
 
 extension BeaconWriter {

@@ -1,13 +1,44 @@
 import ServerWire
 
 /// A set of partitions: a bit for each, so that two sets are compared in sixteen steps.
-package struct PartitionSet: Equatable, Sendable {
-  fileprivate var words = InlineArray<16, UInt64>(repeating: 0)
+@usableFromInline package struct PartitionSet: Equatable, Sendable {
+  @usableFromInline var words = InlineArray<16, UInt64>(repeating: 0)
 
   /// No partition.
   package init() {}
 
   package init(_ partitions: some Sequence<Int>) { for partition in partitions { insert(partition) } }
+
+  package init(range: Range<Int>) {
+    for index in words.indices {
+      let bits: Range<Int> = range.clamped(to: 64 * index..<64 * index + 64)
+      words[index] = ~(UInt64.max << bits.count) << (bits.lowerBound % 64)
+    }
+  }
+
+  /// The number of its partitions.
+  package var count: Int { words.indices.reduce(0) { $0 + words[$1].nonzeroBitCount } }
+
+  /// The partitions that are not in another set.
+  package func subtracting(_ other: PartitionSet) -> PartitionSet {
+    var rest: PartitionSet = self
+    for index in words.indices { rest.words[index] &= ~other.words[index] }
+    return rest
+  }
+
+  /// The partitions that are also in another set.
+  package func intersection(_ other: PartitionSet) -> PartitionSet { subtracting(subtracting(other)) }
+
+  /// Visits its partitions in order.
+  @inlinable package func visit(_ body: (Int) -> Void) {
+    for index in words.indices {
+      var word: UInt64 = words[index]
+      while word != 0 {
+        body(64 &* index &+ word.trailingZeroBitCount)
+        word &= word &- 1
+      }
+    }
+  }
 
   /// Its partitions, in order.
   package var elements: [Int] { all(sharedWith: self) }
@@ -42,7 +73,7 @@ package struct PartitionSet: Equatable, Sendable {
     return nil
   }
 
-  package static func == (a: PartitionSet, b: PartitionSet) -> Bool {
+  @usableFromInline package static func == (a: PartitionSet, b: PartitionSet) -> Bool {
     for index in a.words.indices where a.words[index] != b.words[index] { return false }
     return true
   }
@@ -50,26 +81,14 @@ package struct PartitionSet: Equatable, Sendable {
   /// How many of them meet a condition.
   func count(where isMet: (Int) -> Bool) -> Int {
     var count = 0
-    for index in words.indices {
-      var word = words[index]
-      while word != 0 {
-        if isMet(64 * index + word.trailingZeroBitCount) { count += 1 }
-        word &= word - 1
-      }
-    }
+    visit { if isMet($0) { count += 1 } }
     return count
   }
 
   /// All partitions that are in both sets.
   package func all(sharedWith other: PartitionSet) -> [Int] {
     var shared: [Int] = []
-    for index in words.indices {
-      var word = words[index] & other.words[index]
-      while word != 0 {
-        shared.append(64 * index + word.trailingZeroBitCount)
-        word &= word - 1
-      }
-    }
+    intersection(other).visit { shared.append($0) }
     return shared
   }
 

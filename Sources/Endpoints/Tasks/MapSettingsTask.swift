@@ -41,7 +41,10 @@ final class MapSettingsTask: RequestTask {
     let map = name.equals("default") ? UnsafeRawBufferPointer(start: nil, count: 0) : name
     let current: MapSettings = context.maps.settings(of: map)
     let settings: MapSettings = try change.applied(to: current, &context.turn.scratch)
-    guard context.maps.hasRoom(for: map) else {
+    guard
+      context.maps.hasRoom(for: map)
+        || context.cluster.permits(.reclaimedNames) && context.maps.entries.contains(where: \.settings.isDefault)
+    else {
       throw Problem(.outOfMemory, "Too many maps have settings. There is no limit on maps without settings.")
     }
     guard settings.mode == .replicated || !map.isEmpty else {
@@ -124,6 +127,9 @@ final class MapSettingsTask: RequestTask {
         return finish(OperationResult(error), &context)
       }
       previousMode = current.mode
+      if current.version == 0, context.cluster.permits(.reclaimedNames) {
+        entry.settings.version = context.maps.entries.highestVersion
+      }
     }
     switch phase {
     case .initial where context.cluster.view == nil:
@@ -134,7 +140,7 @@ final class MapSettingsTask: RequestTask {
       context.tasks.waitForView(id, until: deadline)
       context.shard.propose(.setMap(entry))
       if awaitsDisks { context.shard.propose(.markWritten) }
-    case .proposed where current.version == entry.settings.version,
+    case .proposed where current.version <= entry.settings.version,
       .proposed where awaitsDisks && context.cluster.view?.topology?.disks.areSettingsDurable == false,
       .following where current.version < entry.settings.version:
       guard context.monotonic >= deadline else { return context.tasks.waitForView(id, until: deadline) }
@@ -143,7 +149,7 @@ final class MapSettingsTask: RequestTask {
       // Several instances of a program may set the same settings at once. That is not a conflict.
       entry.settings.version = current.version
       guard current == entry.settings else { return resolveConflict(&context) }
-      if current.mode.hidesKeys(of: previousMode) { logHiddenKeys(&context) }
+      if current.mode.hidesKeys(of: previousMode), change != .remove { logHiddenKeys(&context) }
       distribute(toOtherNodes: context.cluster.permits(.confirmedSettings), &context)
     case .following:
       entry.settings = current

@@ -4,7 +4,9 @@ import Topology
 import Wire
 
 /// A request to change a map's settings. It is applied to the settings that are current when it is proposed.
-enum SettingsChange {
+enum SettingsChange: Equatable {
+  /// The map is being deleted.
+  case remove
   /// From a snapshot.
   case restore(MapSettings)
   /// The JSON of a PUT, and of a PATCH.
@@ -24,6 +26,7 @@ enum SettingsChange {
   func applied(to current: MapSettings, _ scratch: inout Scratch) throws(Problem) -> MapSettings {
     var settings: MapSettings = MapSettings()
     switch self {
+    case .remove: break
     case .restore(let saved): settings = saved
     case .merge(let json): settings = try MapSettings(scratch.copy(json), over: current)
     case .replace(let json):
