@@ -11,6 +11,8 @@ final class EndpointState {
   let streamMemory: StreamMemory = StreamMemory()
   /// The ids of `BatchResponse` tasks. Only the first runs, since its results take twice their memory meanwhile.
   var batchResponses: [UInt32] = []
+  /// The number of running `DeletionTask`s.
+  var deletions: Int = 0
   /// Copies on any core of this node that make no progress.
   var stalledCopies = StalledCopies()
   var removedMembers = RemovedMembers()
@@ -22,7 +24,17 @@ extension EndpointState: EndpointService {
   var table: EndpointTable { Endpoint.table }
 
   func listMap(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem) {
-    try ListingTask(name, ListingQuery(request.head, request.bytes, &core), request.entry, &core).start(&core)
+    let query: ListingQuery = try ListingQuery(request.head, request.bytes, &core)
+    guard core.cluster.permits(.rangeQueries) else {
+      return try SequentialListingTask(name, query, request.entry, &core).start(&core)
+    }
+    try ListingTask(name, query, request.entry, &core).start(&core)
+  }
+
+  func deleteKeys(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem) {
+    let task: DeletionTask = try DeletionTask(DeletionRequest(name, request, &core), &core)
+    task.replyTo = core.openGap(request.entry)
+    task.start(&core)
   }
 
   func configureMap(_ name: UnsafeRawBufferPointer, sync: SyncMode, _ request: Endpoint.Request, _ core: inout Core)
@@ -38,12 +50,25 @@ extension EndpointState: EndpointService {
   func startTask(
     _ operation: UnsafePointer<Operation>, _ core: inout Core, _ target: (inout Core) -> ReplyTarget
   ) -> OperationResult? {
-    guard operation.pointee.kind == .summarize else { return MapSettingsTask.serve(operation, &core, target) }
-    guard let request = try? SummaryRequest(decoding: operation.pointee.body) else {
-      return OperationResult(.badSummary)
+    do throws(Problem) {
+      switch operation.pointee.kind {
+      case .listValues:
+        let task: FrameListingTask = try FrameListingTask(operation, &core)
+        task.replyTo = target(&core)
+        task.start(&core)
+      case .deleteKeys:
+        let task: DeletionTask = try DeletionTask(DeletionRequest(operation), &core)
+        task.replyTo = target(&core)
+        task.start(&core)
+      case .summarize:
+        guard let request = try? SummaryRequest(decoding: operation.pointee.body) else { throw .badSummary }
+        NodeActivityTask(request, node: core.cluster.node, replyTo: target(&core)).start(&core)
+      default: return MapSettingsTask.serve(operation, &core, target)
+      }
+      return nil
+    } catch {
+      return OperationResult(error)
     }
-    NodeActivityTask(request, node: core.cluster.node, replyTo: target(&core)).start(&core)
-    return nil
   }
 
   func readLog(_ request: LogRequest, position: UInt64?, _ core: inout Core) throws(Problem) {

@@ -66,6 +66,10 @@ struct LogReader {
   /// Whether the next read returns at once: its page tells where the log stands.
   private var isProbing = false
   private var isStream = false
+  /// Whether the stream's last page was of a log without any message so far.
+  private var wasEmpty: Bool = false
+  /// How many of the last messages are wanted, until the end of the log is known.
+  private var tail: UInt64?
   /// Whether the client is yet to hear that the log has started again.
   private(set) var isReset = false
 
@@ -73,19 +77,22 @@ struct LogReader {
   var wantsCursor: Bool { hasCursorIDs || generation != nil }
 
   /// Milliseconds that the next read may wait.
-  var wait: UInt64 { isProbing || readsCopy ? 0 : timeout }
+  var wait: UInt64 { isProbing || readsCopy || tail != nil ? 0 : timeout }
   var readsCopy: Bool { source == .copy || source == .fallback }
 
-  /// Starts at `now`, at a position or behind a cursor.
+  /// Starts at `now`, at a position, so many messages before the end, or behind a cursor.
   mutating func start(from text: UnsafeRawBufferPointer) throws(Problem) {
     if text.equals("now") {
       range.from = .max
     } else if let position = text.asInteger, position >= 0 {
       range.from = UInt64(position)
+    } else if let position = text.asInteger {
+      (range.from, tail) = (UInt64(Int64.max), position.magnitude)
     } else if let cursor = LogCursor(text) {
       (range.from, generation, isProbing) = (cursor.position + 1, cursor.generation, true)
     } else {
-      throw Problem(.invalid, "from must be a position of at least 1, a cursor, or now.")
+      throw Problem(
+        .invalid, "from must be a position of at least 1, a count from the end such as -50, a cursor, or now.")
     }
   }
 
@@ -94,6 +101,7 @@ struct LogReader {
     (isStream, isProbing) = (true, true)
     range.count = UInt32(min(UInt64(MessagePage.maximumCount), remaining))
     guard let lastEvent else { return }
+    tail = nil
     if let position = Text.parseSigned(lastEvent.bytes), position >= 0 {
       (range.from, generation, hasSeenPrevious) = (UInt64(position) + 1, nil, true)
     } else if let cursor = LogCursor(lastEvent) {
@@ -105,6 +113,12 @@ struct LogReader {
 
   /// Decides about the page that the last read returned.
   mutating func review(_ page: LogPage) -> Verdict {
+    if let count: UInt64 = tail.take() {
+      range.from = max(page.first, page.last + 1 - min(page.last, count))
+      return .readAgain
+    }
+    // An empty log may get its base only with the first message.
+    if range.from == 1 || wasEmpty, generation?.life == page.generation.life { generation = page.generation }
     let isOtherLog = generation.map { $0 != page.generation } ?? (hasSeenPrevious && range.from - 1 > page.last)
     // A copy may be behind, and nothing wakes those who wait for it.
     if source == .fallback, isOtherLog || page.count == 0 && timeout > 0 { return .refuse }
@@ -146,6 +160,7 @@ struct LogReader {
       text.bytes += "event: mark\nid: \(id(page.cursor))\n\n".utf8
     }
     (range.from, generation, hasSeenPrevious, isProbing, isReset) = (page.next, page.generation, false, false, false)
+    wasEmpty = page.last == 0
     remaining -= min(remaining, UInt64(page.count))
     range.count = UInt32(min(UInt64(range.count), remaining))
     return text.isEmpty ? .heartbeat : text

@@ -56,6 +56,7 @@ struct CatalogPage {
       guard entry.values.count >= 3 else { return }
       json.add("bytes", entry.values[1])
       json.add("evictions", entry.values[2])
+      if entry.values.count > 3, entry.values[3] > 0 { json.add("index_bytes", entry.values[3]) }
     }
   }
 

@@ -131,11 +131,7 @@ extension RequestTask where Self: HTTPTask {
   }
 
   func finish(_ failure: SavedFailure, _ context: inout some TaskHost) {
-    failure.message.withUnsafeBytes {
-      var result = OperationResult(failure.problem)
-      (result.status, result.value) = (failure.status, $0)
-      finish(result, &context)
-    }
+    failure.withResult { finish($0, &context) }
   }
 }
 
@@ -147,5 +143,13 @@ struct SavedFailure {
 
   init(_ result: OperationResult) {
     (status, problem, message) = (result.status, result.problem, [UInt8](result.message))
+  }
+
+  func withResult(_ body: (OperationResult) -> Void) {
+    message.withUnsafeBytes {
+      var result: OperationResult = OperationResult(problem)
+      (result.status, result.value) = (status, $0)
+      body(result)
+    }
   }
 }

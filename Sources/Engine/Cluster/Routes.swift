@@ -39,6 +39,9 @@ package struct Routes: ~Copyable {
   /// Whether there are other members, to which a partition may move at any time.
   package private(set) var hasPeers = false
   package let table: UnsafeMutablePointer<Route>
+  /// The partitions that this node owns, and those whose route `isReadable`.
+  package private(set) var owned: PartitionSet = .all
+  package private(set) var readable: PartitionSet = .all
   /// The topology they were made of: its version, its members and partitions' entries, and which link leads to which
   /// member.
   package var version: UInt64 = 0
@@ -64,7 +67,11 @@ package struct Routes: ~Copyable {
     topology.partitions.withUnsafeBufferPointer { entries in
       for partition in changed { table[partition] = route(entries.baseAddress! + partition, own: own) }
     }
-    isRouted = (0..<partitionCount).contains { table[$0].owner != Routes.own }
+    for partition in changed {
+      if table[partition].owner == Routes.own { owned.insert(partition) } else { owned.remove(partition) }
+      if table[partition].isReadable { readable.insert(partition) } else { readable.remove(partition) }
+    }
+    isRouted = owned != .all
     hasPeers = isRouted || topology.memberCount > 1
     version = topology.version
     members = topology.members

@@ -111,7 +111,7 @@ extension Core {
     }
     // A reader of a log that has started again is told so, as soon as that can't be taken back.
     if operation.pointee.kind == .readMessages, case .message = waiter.wait, reason.status == .ok,
-      let known = MessagePage(reason.value), let record = shard.store.peek(operation.pointee.key),
+      let known = MessagePage(reason.value), known.last > 0, let record = shard.store.peek(operation.pointee.key),
       LogSettings(record.value).base != known.base
     {
       guard shard.store.isCommitted(record, in: waiter.partition) || !shard.cluster.hasLease else {

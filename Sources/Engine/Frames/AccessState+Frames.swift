@@ -37,6 +37,7 @@ extension AccessState {
     if kind == .lost || kind == .readPartition || kind == .summarize { return try checkAllMaps(connection, .read) }
     // Whoever may do anything may know whom to ask for it.
     if kind == .readRing { return }
+    if kind == .deleteKeys, key.starts("/") { return try check(connection, .write, map) }
     let role = kind == .batch && body.map(Self.onlyReads) != false ? .read : kind.role
     try check(connection, role, kind.frameOperation.concernsLog ? key : map)
   }
@@ -58,7 +59,7 @@ extension OperationKind {
   /// What doing it takes.
   package var role: AccessRole {
     switch self {
-    case .setLog, .restoreLog, .setMapSettings: .admin
+    case .setLog, .restoreLog, .setMapSettings, .deleteKeys: .admin
     default: isWrite || concernsJobs ? .write : .read
     }
   }

@@ -15,7 +15,7 @@ extension Core {
     // A node's ledgers and workers are its own, whoever owns the partitions, and it knows the ring by itself.
     switch operation.pointee.kind {
     case .takeJob: return index
-    case .lost, .readRing, .summarize, .readMapSettings, .setMapSettings: return shard.core(of: partition)
+    case .lost, .readRing, .summarize, .readMapSettings, .setMapSettings, .deleteKeys: return shard.core(of: partition)
     default: break
     }
     let route = shard.cluster.routes.table[Int(partition.rawValue)]

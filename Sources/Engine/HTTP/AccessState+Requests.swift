@@ -33,6 +33,8 @@ extension AccessState {
       let isWrite = head.pointee.method.isWrite
       switch resource {
       case .key(let map, _): try check(connection, isWrite ? .write : .read, map)
+      // `DeletionTask` requires more for a whole map.
+      case .map(let name) where head.pointee.method == .delete: try check(connection, .write, name)
       case .map(let name), .log(let name, _, _):
         // A POST finishes a job or appends a message. The other writes change settings.
         try check(connection, head.pointee.method == .post ? .write : isWrite ? .admin : .read, name)

@@ -224,7 +224,7 @@ extension OperationKind {
     case .mergePatch, .jsonPatch: .patch
     case .list, .readChanges, .listValues, .readPartition: .list
     case .lost, .readRing, .summarize: .status
-    case .readMapSettings, .setMapSettings: .settings
+    case .readMapSettings, .setMapSettings, .deleteKeys: .settings
     case .appendMessage, .readMessages, .setLog, .restoreLog: .log
     }
   }

@@ -29,7 +29,7 @@ enum Resource {
   var allow: StaticString {
     switch self {
     case .key: "GET, HEAD, PUT, POST, DELETE, PATCH, OPTIONS"
-    case .map: "GET, HEAD, PUT, POST, PATCH, OPTIONS"
+    case .map: "GET, HEAD, PUT, POST, DELETE, PATCH, OPTIONS"
     case .log(_, let position, let isEnveloped):
       position != nil
         ? "GET, HEAD, OPTIONS"

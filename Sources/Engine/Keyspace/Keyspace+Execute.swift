@@ -220,7 +220,7 @@ extension Keyspace {
     case .readPartition: return readPartition(operation, &shard)
     case .summarize: return summarize(operation, &shard)
     // Only a relayed operation that was queued again after its link broke gets here.
-    case .readMapSettings, .setMapSettings: return OperationResult(.ownerUnreachableRead)
+    case .readMapSettings, .setMapSettings, .deleteKeys: return OperationResult(.ownerUnreachableRead)
     case .restoreLog: return restoreLog(operation, &shard)
     case .restoreRecords: preconditionFailure("it has options, and is handled before conditions are")
     case .touch: return touch(operation, &shard)

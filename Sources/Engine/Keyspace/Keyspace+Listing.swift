@@ -29,7 +29,7 @@ struct ListingPage {
   }
 }
 
-// One core's part of a listing.
+// The listings of clients and nodes up to 0.4.0, which ask for one run of partitions at a time. See `RangeSlice`.
 extension Keyspace {
   /// Maximum bytes of keys that one core adds to a page; keeps the message well within a mailbox.
   package static var pageBytes: Int { 128 << 10 }
@@ -212,7 +212,7 @@ extension Keyspace {
 
 extension Limits {
   /// Maximum bytes of records that one core adds to a page, so that the page fits in a mailbox.
-  fileprivate var listedBytes: Int { mailbox / 4 }
+  var listedBytes: Int { mailbox / 4 }
 }
 
 /// The first `limit` records in a given order, kept in a max-heap.
@@ -263,5 +263,7 @@ extension ListingTerms {
 }
 
 extension Problem {
-  static var badListing: Problem { Problem(.invalid, "Malformed request for a listing with values or an order.") }
+  package static var badListing: Problem {
+    Problem(.invalid, "Malformed request for a listing with values or an order.")
+  }
 }

@@ -16,7 +16,7 @@ extension Keyspace {
   }
 
   func logSettings(_ key: KeyRef, _ shard: borrowing Shard) -> LogSettings {
-    shard.store.peek(key).map { LogSettings($0.value) } ?? LogSettings()
+    shard.store.logSettings(key)
   }
 
   /// The position of the next message.
@@ -28,8 +28,8 @@ extension Keyspace {
 
   private mutating func appendMessages(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let key = operation.pointee.key
-    let settings = logSettings(key, shard)
-    let start = end(of: key, settings, shard)
+    var settings = logSettings(key, shard)
+    var start = end(of: key, settings, shard)
     let hasOptions = operation.pointee.hasOptions
     let isSplit = hasOptions && operation.pointee.options.range?.count == 1
     let body = operation.pointee.body
@@ -45,6 +45,10 @@ extension Keyspace {
       return OperationResult(.logFull)
     }
     do {
+      if start == settings.base + 1 {
+        settings = try createLog(key, &shard)
+        start = settings.first
+      }
       // Written first, so that no message exists without it. If it survives without its messages, a retry detects that.
       if let resultKey {
         let value = AppendResult(operation.pointee.options.fingerprint.value, start, count)
@@ -76,6 +80,10 @@ extension Keyspace {
       events.append(.changedLog(key.partition))
       return appended(start - settings.base, count, isSplit, revision, &shard)
     } catch {
+      // A full node must not keep a record for each name that it has refused.
+      if settings.base > 0, settings == LogSettings(startingAt: end(of: key, settings, shard)) {
+        _ = try? deleteLog(key, end: start, &shard)
+      }
       return OperationResult(error == .full ? .logFull : Problem(error))
     }
   }
@@ -201,16 +209,16 @@ extension Keyspace {
       guard settings != LogSettings() || end > 1 else {
         return OperationResult(Problem(.notFound, "There is no such log."))
       }
-      settings = LogSettings()
-      settings.first = end
-      settings.base = end - 1
     } else {
       do { try settings.read(shard.turn.scratch.plainJSON(operation.pointee.body)) } catch {
         return OperationResult(error)
       }
     }
     do {
-      let stored = try put(settings, key, &shard)
+      if !isRemoval, case let created = try createLog(key, &shard) {
+        (settings.first, settings.base) = (created.first, created.base)
+      }
+      let stored = try isRemoval ? deleteLog(key, end: end, &shard) : put(settings, key, &shard)
       var result = OperationResult(stored: isRemoval ? .noContent : .ok, stored.revision(in: key.partition))
       if isRemoval {
         events.append(.changedLog(key.partition))
@@ -226,11 +234,13 @@ extension Keyspace {
   }
 
   @discardableResult
-  mutating func put(_ settings: LogSettings, _ key: KeyRef, _ shard: inout Shard) throws(StoreError) -> PutResult {
+  mutating func put(_ settings: LogSettings, _ key: KeyRef, expiry: UInt64 = 0, _ shard: inout Shard) throws(StoreError)
+    -> PutResult
+  {
     let value = shard.turn.scratch.copy(settings.encoded())
     shard.store.noteSettings(key)
     // This write eventually frees memory, so it may use the reserve.
-    return try shard.store.put(key, value, time: shard.wall, claim: .removal)
+    return try shard.store.put(key, value, expiry: expiry, time: shard.wall, claim: .removal)
   }
 
   /// Advances the log's first position to enforce its limits, if enough messages are dropped to justify a record.
@@ -268,7 +278,9 @@ extension Keyspace {
     log.pointee.isTrimDue = true
     if case let old = logSettings(key, shard), old.age > 0, shard.cluster.mayWrite(id) { trim(key, old, &shard) }
     log.pointee.isTrimDue = false
-    guard let record: RecordView = shard.store.peek(key) else { return 0 }
+    guard let record: RecordView = shard.store.peek(key) else {
+      return freeDeleted(log, in: id, atMost: limit, &shard.store)
+    }
     let (settings, revision): (LogSettings, Revision) = (LogSettings(record.value), record.revision(in: id))
     if shard.store.isCommitted(record, in: id) || log.pointee.pendingFirst.map({ shard.stillHas($0.record) }) != true {
       log.pointee.pendingFirst = (settings.first, revision)
@@ -280,6 +292,8 @@ extension Keyspace {
     }
     if !shard.store.isCommitted(revision.offset, in: id) || log.pointee.first < min(settings.first, log.pointee.end) {
       shard.store.trims.add(log, afterSeconds: 1)
+    } else if log.pointee.count == 0, settings.first >= log.pointee.end {
+      shard.store.free(log, in: id)
     } else if settings.age > 0,
       let next = shard.store.message(at: log.pointee.first + log.pointee.trimStep - 1, of: log)
     {
@@ -287,6 +301,20 @@ extension Keyspace {
       // The cluster's time may jump ahead of the monotonic clock.
       shard.store.trims.add(log, afterSeconds: min(remaining / 1000 + 1, 600))
     }
+    return freed
+  }
+
+  /// The same for a log without a settings record.
+  private func freeDeleted(
+    _ log: UnsafeMutablePointer<MessageLog>, in id: PartitionID, atMost limit: Int, _ store: inout Store
+  ) -> Int {
+    let (offset, end): (Offset, UInt64) = log.pointee.removals.last ?? (.none, 1)
+    guard store.isCommitted(offset, in: id) else {
+      store.trims.add(log, afterSeconds: 1)
+      return 0
+    }
+    let freed: Int = store.trim(log, in: id, before: end, count: limit)
+    if freed == limit { store.trims.add(log) } else if log.pointee.count == 0 { store.free(log, in: id) }
     return freed
   }
 }

@@ -27,7 +27,7 @@ extension Keyspace {
   /// Starts an empty or replaced log at the chunk's position. Returns the resulting settings.
   private mutating func begin(_ chunk: LogPiece, _ key: KeyRef, _ shard: inout Shard) throws(StoreError) -> LogSettings
   {
-    let old = logSettings(key, shard)
+    let old = try createLog(key, &shard)
     let end = end(of: key, old, shard)
     // No message was appended since the log was created or deleted. It may have settings.
     let isEmpty = end == old.base + 1

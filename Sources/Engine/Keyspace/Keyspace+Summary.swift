@@ -59,17 +59,22 @@ extension Keyspace {
     }
     let items = candidates.filter { request.includes($0.key) }.map { (name: $0.key, item: $0.value) }
     let defaultUsage = shard.store.mapCounts.usage(of: UnsafeRawBufferPointer(start: nil, count: 0))!.pointee
-    func figures(_ usage: MapUsage, in counted: [Int]) -> [UInt64] {
-      [UInt64(counted.reduce(0) { $0 + usage.bytes(partition: $1) }), UInt64(owned.isEmpty ? 0 : usage.evictions)]
+    func figures(_ usage: MapUsage, in counted: [Int], _ name: UnsafeRawBufferPointer) -> [UInt64] {
+      [
+        UInt64(counted.reduce(0) { $0 + usage.bytes(partition: $1) }), UInt64(owned.isEmpty ? 0 : usage.evictions),
+        UInt64(owned.isEmpty ? 0 : shard.store.indexBytes(of: name)),
+      ]
     }
     summary.fill(with: items, limit: request.limit) { name, entry in
       guard let entry else {
-        return name == defaultName ? [UInt64(defaultKeys)] + figures(defaultUsage, in: all) : [0, 0, 0]
+        return name == defaultName
+          ? [UInt64(defaultKeys)] + figures(defaultUsage, in: all, UnsafeRawBufferPointer(start: nil, count: 0))
+          : [0, 0, 0, 0]
       }
       // Nodes other than the owner have only some of a cache's keys.
       let counted = KeyRef.isCache(entry.name) ? owned : all
       let keys = counted.reduce(0) { $0 + UInt64(entry.usage.tallies[$1].keys) }
-      return keys > 0 || configured[name] != nil ? [keys] + figures(entry.usage, in: counted) : nil
+      return keys > 0 || configured[name] != nil ? [keys] + figures(entry.usage, in: counted, entry.name) : nil
     }
   }
 
@@ -97,10 +102,8 @@ extension Keyspace {
   /// slots of a listing.
   private func visitLogs(in id: PartitionID, _ shard: inout Shard, _ visit: (UnsafeRawBufferPointer) -> Void) -> Int {
     var work = 0
-    var next = shard.store.firstLog(in: id)
-    while let log = next {
+    shard.store.visitLogs(in: id) { log in
       visit(UnsafeRawBufferPointer(log.pointee.name))
-      next = log.pointee.next
       work += 1
     }
     let index = Int(id.rawValue) - shard.partitions.lowerBound
@@ -132,12 +135,6 @@ extension Keyspace {
     let last = end - 1 - settings.base
     guard last > 0 || settings.hasLimits else { return nil }
     return LogSummary(first: first - settings.base, last: last, bytes: UInt64(bytes), settings: settings)
-  }
-}
-
-extension MapSettings {
-  fileprivate var isDefault: Bool {
-    replicas == 0 && mode == .replicated && timeToLive == 0 && history == 0 && !limitsMemory && !syncs
   }
 }
 

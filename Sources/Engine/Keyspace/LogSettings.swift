@@ -15,6 +15,9 @@ package struct LogSettings: Equatable {
 
   init() {}
 
+  /// Those of an empty log, whose next message is stored at a position and shown at 1.
+  init(startingAt position: UInt64) { (first, base) = (position, position - 1) }
+
   /// Reads what `encoded` made: a number of 8 bytes per field.
   init(_ value: UnsafeRawBufferPointer) {
     guard value.count >= 40, let base = value.baseAddress else { return }

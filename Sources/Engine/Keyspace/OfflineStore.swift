@@ -43,7 +43,7 @@ package final class OfflineStore {
   private func visitLog(
     _ name: UnsafeRawBufferPointer, in id: PartitionID, now: UInt64, _ visit: (LogPiece) throws -> Void
   ) rethrows {
-    let settings: LogSettings = store.peek(KeyRef.log(name)).map { LogSettings($0.value) } ?? LogSettings()
+    let settings: LogSettings = store.logSettings(KeyRef.log(name))
     var chunk = LogPiece(name: [UInt8](name))
     (chunk.position, chunk.limits) = (settings.first - settings.base, (settings.messages, settings.age, settings.bytes))
     guard let log = store.messageLog(name, in: id) else { return try visit(chunk) }

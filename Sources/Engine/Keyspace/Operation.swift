@@ -35,6 +35,8 @@ package enum OperationKind: UInt8, CaseIterable {
   case summarize
   /// A map's settings: see `MapSettingsTask`.
   case readMapSettings, setMapSettings
+  /// A prefix or a whole map: see `DeletionTask`.
+  case deleteKeys
 
   /// `operation` of a frame.
   @inline(__always) init(_ operation: FrameOperation) { self.init(rawValue: operation.rawValue)! }
@@ -75,8 +77,8 @@ package enum OperationKind: UInt8, CaseIterable {
     rawValue >= OperationKind.send.rawValue && rawValue <= OperationKind.pullJob.rawValue
   }
 
-  /// Whether it reads or changes the settings of a map.
-  @inline(__always) var concernsSettings: Bool { rawValue >= OperationKind.readMapSettings.rawValue }
+  /// Whether it concerns a whole map, so that a task serves it.
+  @inline(__always) var concernsMap: Bool { rawValue >= OperationKind.readMapSettings.rawValue }
 
   /// Whether clients rely on its order among the operations on its key. Only the core of the key's partition relays
   /// such an operation, so that they all take one path.

@@ -2,6 +2,12 @@ import Wire
 
 // The queries on ordered logs that need no shard.
 extension Store {
+  /// The settings of a log, which need not exist.
+  func logSettings(_ key: KeyRef) -> LogSettings {
+    if let record: RecordView = peek(key) { return LogSettings(record.value) }
+    return LogSettings(startingAt: messageLog(key.name, in: key.partition)?.pointee.removals.last?.end ?? 1)
+  }
+
   /// The first position retained under the log's limits.
   func firstKept(
     _ log: UnsafeMutablePointer<MessageLog>, _ settings: LogSettings, end: UInt64, now: UInt64
@@ -22,11 +28,7 @@ extension Store {
       guard last.lexicographicallyPrecedes(name), next.map(name.lexicographicallyPrecedes) ?? true else { return }
       next = name
     }
-    var log = firstLog(in: id)
-    while let some = log {
-      look(at: UnsafeRawBufferPointer(some.pointee.name))
-      log = some.pointee.next
-    }
+    visitLogs(in: id) { look(at: UnsafeRawBufferPointer($0.pointee.name)) }
     // A log without messages may still have settings.
     var records = RecordList()
     _ = list(

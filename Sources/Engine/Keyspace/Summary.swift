@@ -7,7 +7,7 @@ import Wire
 package struct SummaryRequest: Equatable {
   /// What can be summarized.
   package enum Subject: UInt8 {
-    /// One entry per map, with its keys and, since 0.4.0, its bytes and evictions.
+    /// One entry per map, with its keys and, since 0.4.0, its bytes and evictions. 0.5.0 adds the bytes of its indexes.
     case maps
     /// One entry per log, with the values of `LogSummary`.
     case logs
@@ -72,7 +72,10 @@ extension Operation {
   @inline(__always)
   static func needsTask(_ operation: UnsafePointer<Operation>) -> Bool {
     let kind = operation.pointee.kind
-    guard kind == .summarize else { return kind.concernsSettings }
+    if kind == .listValues {
+      return operation.pointee.body.first == RangeQuery.marker || ListingTerms(operation.pointee.body)?.isWhole == true
+    }
+    guard kind == .summarize else { return kind.concernsMap }
     return operation.pointee.body.first == SummaryRequest.Subject.activity.rawValue
   }
 }

@@ -58,7 +58,7 @@ extension ChangeFeed {
 
   /// What came into logs behind these places, and for a reader that knows nothing of one, the keys that there are.
   func changes(
-    behind places: [ChangePage.Place], _ key: KeyRef, into list: inout RecordList, _ shard: borrowing Shard
+    behind places: [ChangePage.Place], _ key: KeyRef, into list: inout RecordList, _ shard: inout Shard
   ) -> ChangePage {
     var page = ChangePage()
     page.feed = self.id
@@ -67,6 +67,12 @@ extension ChangeFeed {
     var left = Self.scanBytes
     var bytes = 0
     var records = RecordList()
+    var unread: PartitionSet = PartitionSet()
+    for place in places where (place.offset == 0) != place.isAsOf && shard.partitions.contains(place.partition) {
+      unread.insert(place.partition)
+    }
+    let initial: InitialRecords = InitialRecords(
+      map: UnsafeRawBufferPointer(start: key.map, count: key.mapCount), prefix: Self.prefix(key), in: unread, &shard)
     var index = 0
     while index < places.count {
       let place = places[index]
@@ -88,8 +94,20 @@ extension ChangeFeed {
       if resets { (from, asOf) = (0, nil) }
       // Who reads it for the first time has nothing yet that was removed before.
       let removalsFrom = asOf ?? (from == 0 ? end : 0)
-      var isDone = left > 0 && bytes < Self.pageBytes
-      if isDone {
+      var isDone = left > 0 && bytes < Self.pageBytes && !initial.deferred.contains(place.partition)
+      if isDone, from < min(removalsFrom, end), let current: [RecordView] = initial.records(in: id, &shard.store) {
+        left -= initial.cost(of: id, shard.store)
+        let offsets: ClosedRange<UInt64> = from + 1...min(removalsFrom, end)
+        for record in current
+        where offsets.contains(record.offset.rawValue) && matches(record, key, shard) && !key.isCached {
+          isDone = bytes < Self.pageBytes
+          guard isDone else { break }
+          list.append(record)
+          (from, bytes) = (record.offset.rawValue, bytes + record.room)
+        }
+        if isDone { from = offsets.upperBound }
+      }
+      if isDone, from < end {
         records.removeAll()
         let next = shard.store.scan(id, from: Offset(from + 1), maximumBytes: min(left, 64 << 10), into: &records)
         if let next, next.rawValue <= end { isDone = false }

@@ -29,7 +29,7 @@ extension Core {
     } else if request.places.isEmpty {
       page = ChangePage()  // the reader says how far it knows the logs
     } else {
-      page = operations.feed.changes(behind: request.places, key, into: &records, shard)
+      page = operations.feed.changes(behind: request.places, key, into: &records, &shard)
       shard.turn.budget.charge(page.isWhole ? request.places.count * TurnBudget.operationCost : ChangeFeed.scanBytes)
     }
     page.count = records.count

@@ -181,7 +181,7 @@ extension Problem {
       """,
       isTransient: isTransient)
   }
-  static var readOnlyRead: Problem {
+  package static var readOnlyRead: Problem {
     Problem(
       .unavailable, "This node can't reach a majority of its cluster. Use another node, or read=local.",
       isTransient: true)

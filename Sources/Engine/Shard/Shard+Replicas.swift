@@ -145,7 +145,7 @@ extension Problem {
       """
     )
   }
-  static var stalledRead: Problem {
+  package static var stalledRead: Problem {
     Problem(
       .unavailable,
       """

@@ -74,6 +74,9 @@ package struct Shard: ~Copyable {
     store.firstPartition..<(store.firstPartition &+ store.partitionTotal)
   }
 
+  /// The number of cores that have partitions.
+  package var shardCount: Int { configuration.shardCount }
+
   /// The core that has a partition.
   @inline(__always) package func core(of partition: PartitionID) -> Int {
     ((Int(partition.rawValue) &+ 1) &* configuration.shardCount &- 1) / partitionCount

@@ -54,7 +54,8 @@ extension Store {
     cleaningFactor = isPlenty ? 2 : 3
     toleratedDead = isPlenty ? mostToleratedDead : Store.leastSegment
     let isOverQuota = !policies.isEmpty && enforcePolicies(time: now)
-    return needsMaintenance(now) && work(now: now, budget: budget) || isOverQuota
+    let isIndexing: Bool = now >= ordered.deadline && maintainIndexes(now: now)
+    return needsMaintenance(now) && work(now: now, budget: budget) || isOverQuota || isIndexing
   }
 
   /// Whether there is anything to do for `maintain`; most turns have nothing.

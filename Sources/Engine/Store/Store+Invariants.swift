@@ -21,9 +21,10 @@ extension Store {
     if sums.live != liveBytes { return "\(sums.live) live bytes, counted \(liveBytes)" }
     if sums.dead != deadBytes { return "\(sums.dead) dead bytes, counted \(deadBytes)" }
     if sums.victims != victimBytes { return "\(sums.victims) bytes of victims, counted \(victimBytes)" }
-    if sums.pages + stagedPages + hand.historyPages != pages.usedPages {
+    if sums.pages + stagedPages + hand.historyPages + ordered.pages != pages.usedPages {
       return "\(sums.pages) pages described and \(stagedPages) staged, \(pages.usedPages) used"
     }
+    if let wrong = checkOrderedIndexes() { return wrong }
     let indexed = (0..<partitionTotal).reduce(0) { $0 + indexes[$1].pages }
     if indexed != indexPages { return "\(indexed) pages of indexes, counted \(indexPages)" }
     let earliest = (0..<partitionTotal).map { due[dueLeaves + $0] }.min() ?? .max
@@ -134,11 +135,7 @@ extension Store {
   private func checkTable(_ p: UnsafeMutablePointer<Partition>, _ sums: inout Sums) -> String? {
     if let wrong = p.pointee.table.checkInvariants() { return wrong }
     sums.pages += p.pointee.table.pages + index(p).pointee.pages
-    var log = p.pointee.logs
-    while let some = log {
-      sums.pages += some.pointee.pageCount
-      log = some.pointee.next
-    }
+    p.pointee.logs?.visit { sums.pages += $0.pointee.pageCount }
     sums.keys += p.pointee.count
     var expiring = 0
     for (index, word) in p.pointee.table.slots().enumerated() {

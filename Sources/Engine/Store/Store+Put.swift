@@ -169,6 +169,7 @@ extension Store {
         countBytes(room &- oldRecord.room, of: record.map, p)
       }
       existed = oldExpiry == 0 || oldExpiry > time
+      if ordered.numericCount > 0 { updateIndexes(from: oldRecord, to: record, p) }
       if notesChanges { replace(p, oldRecord, by: offset) } else { kill(p, oldRecord) }
     }
     if hasQuotas { markWritten(place.slot, p) }
@@ -246,6 +247,7 @@ extension Store {
       p.pointee.used &+= room
       countTombstone(p, p.pointee.open, room: room)
     }
+    if record.mapCount == 1 { noteRemoval(ofSettings: record, at: Offset(offset)) }
     if kind == .expire { expiredTotal += 1 }
     if kind == .evict {
       evictedTotal += 1

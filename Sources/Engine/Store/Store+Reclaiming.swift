@@ -27,6 +27,7 @@ extension Store {
       while left > 0 && !fits(count, for: claim) && mayReclaim(time) { left -= reclaim(time: time) }
       // What goes is free once a majority has heard of it.
       if !fits(count, for: claim) { evictAhead(count << PageAllocator.pageShift, time: time) }
+      yieldIndexes(until: count, for: claim)
       if !isEvicting { loseIndexes(until: count, for: claim) }
     }
     return fits(count, for: claim)
@@ -104,7 +105,8 @@ extension Store {
   @inline(__always)
   var isOverfull: Bool {
     guard isReplicated && isEvicting else { return false }
-    let overhead = (indexPages &+ hand.historyPages &+ chargedPages) &<< PageAllocator.pageShift &+ 10 &* count
+    let overhead =
+      (indexPages &+ ordered.pages &+ hand.historyPages &+ chargedPages) &<< PageAllocator.pageShift &+ 10 &* count
     let bound = evictionBound &+ quotaShift
     return liveBytes &- victimBytes &+ overhead > bound
       &- (balance.debt > 0 ? bound / (balance.hasOlderMembers ? 8 : 32) : 0)

@@ -144,6 +144,7 @@ extension Store {
     let slot = find(p, key)
     let old = slot.map { self.record(of: $0.pointee) }
     if let slot { deleteSlot(p, slot) }
+    if key.mapCount == 1 { noteRemoval(ofSettings: record, at: record.offset) }
     if record.kind == .evict, let old { noteRemoteEviction(bytes: old.room) }
     let target = p.pointee.cursor!
     copy(record, to: target, room)
@@ -284,6 +285,7 @@ extension Store {
       if victim != 0 {
         slot.pointee = slot.pointee & ~TableLayout.positionMask | victim
         countBytes(victimRoom - room, of: record.map, p)
+        if ordered.numericCount > 0 { updateIndexes(from: record, to: self.record(victim), p) }
       } else {
         deleteSlot(p, slot)
       }
@@ -293,6 +295,7 @@ extension Store {
       undo(message: record, p)
     } else {
       if victim != 0, !insert(p, self.record(victim)) { return false }
+      if record.mapCount == 1 { noteRemoval(ofSettings: record, at: record.offset, isUndone: true) }
       segment.pointee.dead &-= UInt32(room)
       segment.pointee.tombstones &-= UInt32(room)
       p.pointee.dead &-= room
@@ -450,49 +453,8 @@ extension Store {
   package func isNeeded(_ record: RecordView, of id: PartitionID) -> Bool {
     if record.mapCount > 0, KeyRef.isCache(record.map) { return false }
     let p = partition(id)
-    if record.isMessage { return entry(p, of: record) != nil }
+    if record.isMessage { return isNeeded(message: record, p) }
     if !record.isPut || record.offset.rawValue > p.pointee.committed { return true }
     return slot(p, record.hash, position(record)) != nil || isVictim(p, record)
-  }
-
-  /// Whether a record that may be taken back replaced this one.
-  func isVictim(_ p: UnsafeMutablePointer<Partition>, _ record: RecordView) -> Bool {
-    guard p.pointee.committed < p.pointee.nextOffset &- 1 else { return false }
-    let id = segmentOfPage[Int(position(record)) >> (PageAllocator.pageShift - 3)]
-    return segments[Int(id)].victims > 0 && replacement(p, of: record) != nil
-  }
-
-  /// The offset of the record that replaced this one and may be taken back; nil if there is none.
-  func replacement(_ p: UnsafeMutablePointer<Partition>, of record: RecordView) -> UInt64? {
-    guard p.pointee.committed != .max else { return nil }
-    var offset = p.pointee.committed &+ 1
-    while offset < p.pointee.nextOffset {
-      if p.pointee.victims[offset].position == position(record) { return offset }
-      offset += 1
-    }
-    return nil
-  }
-
-  /// Whether a record that may be taken back has replaced or removed a value of this key.
-  func hasUncommittedChange(of key: KeyRef) -> Bool {
-    let p: UnsafeMutablePointer<Partition> = partition(key.partition)
-    return (p.pointee.nextOffset - UInt64(uncommitted(key.partition))..<p.pointee.nextOffset).contains { offset in
-      let position: UInt64 = p.pointee.victims[offset].position
-      return position != 0
-        && record(position).matches(map: key.map, mapCount: key.mapCount, key: key.key, keyCount: key.keyCount)
-    }
-  }
-
-  /// How many victims lie in a segment, counted.
-  func victims(_ p: UnsafeMutablePointer<Partition>, in id: Segment.ID) -> UInt32 {
-    guard p.pointee.committed != .max else { return 0 }
-    var sum: UInt32 = 0
-    var offset = p.pointee.committed + 1
-    while offset < p.pointee.nextOffset {
-      let victim = p.pointee.victims[offset].position
-      if victim != 0, segmentOfPage[Int(victim) >> (PageAllocator.pageShift - 3)] == id { sum += 1 }
-      offset += 1
-    }
-    return sum
   }
 }

@@ -37,7 +37,7 @@ extension Store {
     case .write: break
     }
     // A restore must accept all that an earlier version has stored.
-    var kept = reservePages &+ marginPages &+ (restoreLimit == .max ? excessLogPages : 0)
+    var kept = reservePages &+ marginPages &+ (restoreLimit == .max ? excessLogPages : 0) &- ordered.allowedPages
     if !isEvicting {
       if isReplicated { kept &+= copyPages }
       if keepsRestoreMargin { kept &+= sharePages / 32 &+ partitionTotal }
@@ -157,6 +157,7 @@ extension Store {
     makeRoomForRestore(count, for: .write, time: time)
     var left = 1 << 18
     while left > 0 && !fits(count) && mayReclaim(time) { left -= reclaim(time: time) }
+    yieldIndexes(until: count, for: .write)
     return fits(count)
   }
 

@@ -228,6 +228,7 @@ package struct Store: ~Copyable {
   /// Removals that partitions keep for slow readers: see `Store+Removals`.
   var removalHolds: [RemovalHold] = []
   var mapCounts: MapCounts
+  var ordered: OrderedIndexes = OrderedIndexes()
 
   /// - Parameters:
   ///   - processBase: start of the process-wide reservation, aligned to 2 MiB in production and to 8 bytes at least.

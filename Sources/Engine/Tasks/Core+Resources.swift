@@ -86,6 +86,10 @@ extension Core {
         let sync: SyncMode = try shard.readSyncMode(head, bytes)
         try endpoints.configureMap(
           name, sync: sync, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry), &self)
+      } else if head.pointee.method == .delete {
+        entry.route = .settings
+        try head.pointee.refuseConditions()
+        try endpoints.deleteKeys(name, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry), &self)
       } else {
         throw .methodNotAllowed
       }

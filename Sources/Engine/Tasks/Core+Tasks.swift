@@ -37,6 +37,17 @@ extension Core {
     case .lost(let limit):
       query.prefix.withUnsafeBytes { replicator.appendLost(LossPlace(text: $0), limit, to: &bytes, shard) }
     case .list(let slice): return list(slice, query)
+    case .range(let target, let core):
+      let range: RangeQuery = try! query.options.withUnsafeBytes(RangeQuery.init(decoding:))
+      guard
+        range.readLevel == .local
+          || operations.postponed.count + range.partitions.count <= max(partitionCount, limits.waitingAnswers / 2)
+      else {
+        return OperationResult(.overloaded)
+      }
+      var page: RangePage = RangeSlice.read(range, keyspace, &shard)
+      operations.confirm(&page, of: range, for: Requester(reply: target, core: core), &replicator, &shard)
+      return OperationResult(value: shard.turn.scratch.copy(page.encoded))
     case .activity:
       bytes = samples.activity(query.options, shard, connections)
       shard.turn.budget.exhaust()

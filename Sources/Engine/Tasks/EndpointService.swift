@@ -11,6 +11,8 @@ package protocol EndpointService: AnyObject {
 
   /// Serves `GET /v1/maps/{map}`.
   func listMap(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem)
+  /// Serves `DELETE /v1/maps/{map}`.
+  func deleteKeys(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem)
   /// Serves `PUT` and `PATCH /v1/maps/{map}`.
   func configureMap(_ name: UnsafeRawBufferPointer, sync: SyncMode, _ request: Endpoint.Request, _ core: inout Core)
     throws(Problem)

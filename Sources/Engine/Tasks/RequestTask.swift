@@ -44,6 +44,8 @@ package struct CoreQuery {
     case sweep
     /// A part of a listing of `map`, in the form of the result of `OperationKind.list`.
     case list(FrameListing)
+    /// The `RangePage` for the `RangeQuery` in `options`.
+    case range(confirmationsTo: ReplyTarget, core: Int)
     /// Lost writes behind the cursor in `prefix`.
     case lost(limit: UInt32)
     /// Adopt the level of `CoreConfiguration.logControl`.
@@ -63,7 +65,7 @@ package struct CoreQuery {
   package let kind: Kind
   package var map: [UInt8] = []
   package var prefix: [UInt8] = []
-  /// Encoded `ListingTerms`.
+  /// The encoded arguments of some kinds.
   package var options: [UInt8] = []
 
   package init(kind: Kind, map: [UInt8] = [], prefix: [UInt8] = [], options: [UInt8] = []) {

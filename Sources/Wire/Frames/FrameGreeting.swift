@@ -58,8 +58,10 @@
   package static var nameVersion: UInt16 { 3 }
   /// The first version in which a node accepts a `SyncMode`.
   package static var syncVersion: UInt16 { 4 }
+  /// The first version in which a node serves `deleteKeys`.
+  package static var deletionVersion: UInt16 { 5 }
   /// The highest version between clients and nodes.
-  package static var clientVersion: UInt16 { syncVersion }
+  package static var clientVersion: UInt16 { deletionVersion }
   /// The version that nodes of a feature level use between each other.
   package static func version(level: UInt8) -> UInt16 { currentVersion + UInt16(level) }
   /// "kvd1"

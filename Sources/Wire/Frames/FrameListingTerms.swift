@@ -2,7 +2,8 @@
 ///
 /// ```
 ///  0  u8   order: 0 that of the places in the tables, 1 of the keys, 2 of the numbers that are their values
-///  1  u8   flags: 1 the last ones first; 2 with values; 4 begins behind a bound; 8 ends before a bound
+///  1  u8   flags: 1 the last ones first; 2 with values; 4 begins behind a bound; 8 ends before a bound;
+///          since 0.5.0: 16 `isWhole`; 32 `isCount`; 64 `allowsHashOrder`
 ///  2  u16  bytes of the key of the bound to begin behind
 ///  4  u16  the same of the one to end before
 ///  6  u16  0
@@ -39,6 +40,12 @@ package struct ListingTerms: Sendable {
   package var behind: Bound?
   /// Nobody wants what comes from this one on.
   package var before: Bound?
+  /// Whether the node merges all partitions, instead of listing the next run. The other two need that.
+  package var isWhole: Bool = false
+  /// Whether the result has the number of keys as a u64, instead of records.
+  package var isCount: Bool = false
+  /// Whether the node may use the order `place` if it has no index. The result then names a partition to continue with.
+  package var allowsHashOrder: Bool = false
 
   /// Bytes before the keys.
   private static var headCount: Int { 40 }
@@ -47,7 +54,7 @@ package struct ListingTerms: Sendable {
 
   /// Reads what `bytes` makes; nil if it isn't that.
   package init?(_ bytes: UnsafeRawBufferPointer) {
-    guard bytes.count >= ListingTerms.headCount, let order = Order(rawValue: bytes[0]), bytes[1] < 16 else {
+    guard bytes.count >= ListingTerms.headCount, let order = Order(rawValue: bytes[0]), bytes[1] < 128 else {
       return nil
     }
     func count(_ at: Int) -> Int { Int(bytes[at]) | Int(bytes[at + 1]) << 8 }
@@ -64,6 +71,7 @@ package struct ListingTerms: Sendable {
     self.order = order
     isDescending = bytes[1] & 1 != 0
     showsValues = bytes[1] & 2 != 0
+    (isWhole, isCount, allowsHashOrder) = (bytes[1] & 16 != 0, bytes[1] & 32 != 0, bytes[1] & 64 != 0)
     if bytes[1] & 4 != 0 { behind = bound(8, ListingTerms.headCount..<middle) }
     if bytes[1] & 8 != 0 { before = bound(24, middle..<end) }
   }
@@ -72,8 +80,8 @@ package struct ListingTerms: Sendable {
   package var bytes: [UInt8] {
     var bytes: [UInt8] = [order.rawValue]
     func add(_ number: some FixedWidthInteger) { withUnsafeBytes(of: number.littleEndian) { bytes += $0 } }
-    bytes.append(
-      (isDescending ? 1 : 0) | (showsValues ? 2 : 0) | (behind == nil ? 0 : 4) | (before == nil ? 0 : 8))
+    let flags: [Bool] = [isDescending, showsValues, behind != nil, before != nil, isWhole, isCount, allowsHashOrder]
+    bytes.append(flags.reversed().reduce(0) { $0 << 1 | ($1 ? 1 : 0) })
     add(UInt16(behind?.key.count ?? 0))
     add(UInt16(before?.key.count ?? 0))
     add(UInt16(0))

@@ -47,6 +47,7 @@ extension Store {
   var metadataBytes: Int {
     let descriptors: Int = Int(segmentCount) * MemoryLayout<Segment>.stride
     return 6 * (pages.dirtyAreas << PageAllocator.areaShift) + descriptors + mapCounts.footprint + logBytes
+      + ordered.footprint
   }
 
   /// Charges the descriptors beyond their allowance to other accounts. Those of maps are bounded, and displace saved

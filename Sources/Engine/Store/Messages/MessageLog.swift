@@ -7,9 +7,7 @@ import Wire
 struct MessageLog {
   /// Its name, which it owns.
   let name: UnsafeMutableRawBufferPointer
-  /// The partition's next log.
-  var next: UnsafeMutablePointer<MessageLog>?
-  /// The partition's logs also form a digital search tree by the hashes of their names, which never needs a rebuild.
+  /// A partition's logs form a digital search tree by the hashes of their names, which never needs a rebuild.
   let hash: UInt64
   var children: InlineArray<4, UnsafeMutablePointer<MessageLog>?> = InlineArray(repeating: nil)
   /// The position of the first message that is there, and the one that comes next.
@@ -22,6 +20,8 @@ struct MessageLog {
   var trimSecond: UInt64 = 0
   /// A first position that applies once its settings record is committed. In a busy log, the newest one never is.
   var pendingFirst: (position: UInt64, record: Revision)?
+  /// The removals of its settings record. Each deletes the messages before `end`, unless it is taken back.
+  var removals: [(offset: Offset, end: UInt64)] = []
   /// The index's pages by their number in the process; those before `head` are given back. The page at `head` begins
   /// with position `start`.
   private var pages: [UInt32] = []
@@ -115,12 +115,40 @@ extension UnsafeMutablePointer where Pointee == MessageLog {
   @inline(__always)
   func find(_ name: UnsafeRawBufferPointer) -> Self? { has(name) ? self : findDescendant(name) }
 
-  /// Adds a log to the tree and the list of which this is the root.
+  /// Adds a log to the tree of which this is the root.
   func insert(_ log: Self) {
     var (parent, path): (Self, UInt64) = (self, log.pointee.hash)
     while let child: Self = parent.pointee.children[Int(path & 3)] { (parent, path) = (child, path >> 2) }
     parent.pointee.children[Int(path & 3)] = log
-    log.pointee.next = exchange(&pointee.next, with: log)
+  }
+
+  /// Removes a log from the tree of which this is the root, and returns the new root. Any leaf below can take its place.
+  func removing(_ log: Self, depth: Int = 0) -> Self? {
+    guard self == log else {
+      let branch: Int = Int(log.pointee.hash >> (2 * depth) & 3)
+      pointee.children[branch] = pointee.children[branch]!.removing(log, depth: depth + 1)
+      return self
+    }
+    let leaf: Self? = takeLeaf()
+    leaf?.pointee.children = pointee.children
+    return leaf
+  }
+
+  private func takeLeaf() -> Self? {
+    guard let branch: Int = pointee.children.indices.first(where: { pointee.children[$0] != nil }) else { return nil }
+    return pointee.children[branch]!.takeLeaf() ?? pointee.children[branch].take()
+  }
+
+  /// Visits the logs of the tree of which this is the root, each after those below it.
+  func visit(_ body: (Self) -> Void) {
+    for branch in pointee.children.indices { pointee.children[branch]?.visit(body) }
+    body(self)
+  }
+
+  func destroy() {
+    pointee.name.deallocate()
+    deinitialize(count: 1)
+    deallocate()
   }
 
   @inline(never)

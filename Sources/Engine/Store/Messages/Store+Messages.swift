@@ -2,7 +2,7 @@ import Basics
 import Wire
 
 // Messages of ordered logs. They are records of the partition's log like all others, so replication, cleaning and
-// memory limits know them, but no table has them: each partition has a list of its `MessageLog`s.
+// memory limits know them, but no table has them: each partition has a tree of its `MessageLog`s.
 extension Store {
   /// The log of this name, if the partition has any of its messages, or had some.
   func messageLog(_ name: UnsafeRawBufferPointer, in id: PartitionID) -> UnsafeMutablePointer<MessageLog>? {
@@ -16,8 +16,10 @@ extension Store {
     p.pointee.logs?.find(name)
   }
 
-  /// The first log of a partition; each names the next one.
-  func firstLog(in id: PartitionID) -> UnsafeMutablePointer<MessageLog>? { partition(id).pointee.logs }
+  /// Visits the logs of a partition.
+  func visitLogs(in id: PartitionID, _ body: (UnsafeMutablePointer<MessageLog>) -> Void) {
+    partition(id).pointee.logs?.visit(body)
+  }
 
   /// Whether a record that the partition has is never taken back.
   func isCommitted(_ record: RecordView, in id: PartitionID) -> Bool { isCommitted(record.offset, in: id) }
@@ -179,6 +181,8 @@ extension Store {
     log.initialize(to: MessageLog(name: name, at: place))
     logBytes += log.pointee.footprint
     if let root = p.pointee.logs { root.insert(log) } else { p.pointee.logs = log }
+    // It is freed again if its first message finds no memory.
+    trims.add(log)
     return log
   }
 
@@ -202,10 +206,43 @@ extension Store {
   /// Has the retention of a log looked at, if this key is that of its settings.
   @inline(never)
   mutating func noteSettings(_ key: KeyRef) {
-    guard UnsafeRawBufferPointer(start: key.map, count: key.mapCount).equals(KeyRef.logMark),
-      let log: UnsafeMutablePointer<MessageLog> = messageLog(key.name, in: key.partition)
-    else { return }
+    if let log: UnsafeMutablePointer<MessageLog> = log(withSettingsAt: key) { trims.add(log) }
+  }
+
+  private func log(withSettingsAt key: KeyRef) -> UnsafeMutablePointer<MessageLog>? {
+    UnsafeRawBufferPointer(start: key.map, count: key.mapCount).equals(KeyRef.logMark)
+      ? messageLog(key.name, in: key.partition) : nil
+  }
+
+  /// Only the settings of a deleted log are removed, so its messages go too. A copy may never have seen those settings.
+  @inline(never)
+  mutating func noteRemoval(ofSettings record: RecordView, at offset: Offset, isUndone: Bool = false) {
+    guard let log: UnsafeMutablePointer<MessageLog> = log(withSettingsAt: KeyRef(record, hash: record.hash)) else {
+      return
+    }
+    if isUndone {
+      log.pointee.removals.removeAll { $0.offset == offset }
+    } else {
+      log.pointee.removals.append((offset, log.pointee.end))
+    }
     trims.add(log)
+  }
+
+  /// Whether a message belongs to its log, or may again after a rollback.
+  func isNeeded(message: RecordView, _ p: UnsafeMutablePointer<Partition>) -> Bool {
+    entry(p, of: message) != nil
+      && !find(message.map, p)!.pointee.removals.contains {
+        $0.offset.rawValue <= p.pointee.committed && message.messagePosition < $0.end
+      }
+  }
+
+  /// Frees the descriptor of a log without messages.
+  mutating func free(_ log: UnsafeMutablePointer<MessageLog>, in id: PartitionID) {
+    precondition(log.pointee.count == 0, "messages are left")
+    partition(id).pointee.logs = partition(id).pointee.logs!.removing(log)
+    for page in log.pointee.removePages() { pages.free(page, count: 1) }
+    logBytes -= log.pointee.footprint
+    log.destroy()
   }
 
   /// Lets go of messages before a position, the first ones first, `count` at most; none that may be taken back. Nobody
@@ -241,13 +278,10 @@ extension Store {
   /// Forgets the logs of a partition whose records are gone. Returns their pages and the bytes of their descriptors.
   func removeLogs(_ p: UnsafeMutablePointer<Partition>) -> (pages: [Int], bytes: Int) {
     var freed: (pages: [Int], bytes: Int) = ([], 0)
-    while let log = p.pointee.logs {
-      p.pointee.logs = log.pointee.next
+    p.pointee.logs.take()?.visit { log in
       freed.pages += log.pointee.removePages()
       freed.bytes += log.pointee.footprint
-      log.pointee.name.deallocate()
-      log.deinitialize(count: 1)
-      log.deallocate()
+      log.destroy()
     }
     return freed
   }

@@ -52,6 +52,7 @@ extension Store {
     addToCount(1)
     if key.mapCount > 0 { noteKey(p, key) }
     countBytes(record.room, of: record.map, p)
+    if ordered.count > 0 { updateIndexes(from: nil, to: record, p) }
   }
 
   /// Empties a slot. Those after it in its chunk may move back by one.
@@ -59,6 +60,7 @@ extension Store {
     let record = record(of: slot.pointee)
     countBytes(-record.room, of: record.map, p)
     if record.mapCount > 0 { noteRemoval(p, of: record) }
+    if ordered.count > 0 { updateIndexes(from: record, to: nil, p) }
     if p.pointee.table.remove(slot) { scheduleCompaction(p) }
     addToCount(-1)
     // The end of a sweep shrinks it.
@@ -143,6 +145,7 @@ extension Store {
   mutating func clearTable(_ p: UnsafeMutablePointer<Partition>) {
     for index in 0..<p.pointee.table.chunkCount { free(p.pointee.table[index]) }
     addToCount(-p.pointee.table.count)
+    ordered.clear(partition: Int(id(p).rawValue))
     countBytes(-.max, of: UnsafeRawBufferPointer(start: nil, count: 0), p)
     policies.areLimitsStale = true
     p.pointee.table.deallocate()

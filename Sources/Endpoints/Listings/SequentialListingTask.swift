@@ -3,7 +3,7 @@ import Engine
 import Topology
 import Wire
 
-/// `GET /v1/maps/{map}`.
+/// `GET /v1/maps/{map}` while some node lacks `Feature.rangeQueries`.
 ///
 /// Keys are listed by partition and tag, an order that neither growth nor compaction changes. A page visits a bounded
 /// number of slots, in slices between which other requests are served, so it may be short or empty and still have a
@@ -11,7 +11,7 @@ import Wire
 ///
 /// Any other order needs the whole map. Each slice returns its first records, and the task keeps the first of all.
 /// Later slices omit what would come behind those. If too few keys fit their results, another round follows.
-final class ListingTask: HTTPTask, RequestTask {
+final class SequentialListingTask: HTTPTask, RequestTask {
   /// With the mark of its mode.
   private let map: [UInt8]
   private let prefix: [UInt8]
@@ -32,6 +32,7 @@ final class ListingTask: HTTPTask, RequestTask {
   init(
     _ name: UnsafeRawBufferPointer, _ given: ListingQuery, _ entry: BatchEntry, _ context: inout some TaskHost
   ) throws(Problem) {
+    guard given.before.isEmpty, !given.isCount, given.readLevel == .local else { throw .needs(.rangeQueries) }
     var query = given
     let map = name.equals("default") ? [] : [UInt8](context.maps.marked(name))
     if map.first == KeyRef.atomicMark {
@@ -180,18 +181,7 @@ final class ListingTask: HTTPTask, RequestTask {
 
   private func item(_ record: RecordView, _ options: ListingTerms) -> SortedListing.Item {
     var text: [UInt8] = []
-    if options.showsValues {
-      var json = JSONWriter()
-      let (key, value) = (record.key, record.value)
-      json.object {
-        $0.add("key", utf8: key.bytes)
-        if record.isPut { $0.add(storedValue: value.bytes) } else { $0.add("value", nil) }
-        $0.add("etag", record.revision(in: PartitionID(hash: record.hash)))
-      }
-      text = json.bytes
-    } else {
-      Wire.appendJSONString(record.key, to: &text)
-    }
+    ListingTask.append(record, withValue: options.showsValues, to: &text)
     guard options.order != .place else { return SortedListing.Item(number: ListingNumber(0), key: [], text: text) }
     let number = options.order == .number ? ListingNumber(record.value) : nil
     return SortedListing.Item(number: number ?? ListingNumber(0), key: [UInt8](record.key), text: text)

@@ -11,6 +11,14 @@ struct ListingQuery {
   var isDescending = false
   var showsValues: Bool?
   var after: [UInt8] = []
+  var before: [UInt8] = []
+  var isCount: Bool = false
+  var readLevel: ReadLevel = .local
+
+  /// Starts a cursor that has a key in hexadecimal. Those in hash order have only digits.
+  private static var keyCursorMark: UInt8 { UInt8(ascii: "k") }
+
+  init(limit: Int) { self.limit = limit }
 
   init(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ context: inout some TaskHost)
     throws(Problem)
@@ -19,7 +27,7 @@ struct ListingQuery {
     try context.readQuery(head, bytes) { (context, name, value) throws(Problem) in try read(name, value, &context) }
   }
 
-  private mutating func read(
+  mutating func read(
     _ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ context: inout some TaskHost
   ) throws(Problem) {
     if name.equals("prefix") {
@@ -35,6 +43,15 @@ struct ListingQuery {
       limit = Int(number)
     } else if name.equals("after") {
       after = [UInt8](value)
+    } else if name.equals("before") {
+      before = [UInt8](value)
+    } else if name.equals("count") {
+      guard let flag: Bool = value.asBoolean else { throw Problem(.invalid, "count must be true or false.") }
+      isCount = flag
+    } else if name.equals("read") {
+      var operation: Operation = Operation(kind: .get, key: KeyRef(name))
+      try KeyRequest.read(clusterWord: name, value, &operation, &context.turn)
+      readLevel = operation.options.readLevel
     } else if name.equals("values") {
       guard let flag = value.asBoolean else { throw Problem(.invalid, "values must be true or false.") }
       showsValues = flag
@@ -43,7 +60,7 @@ struct ListingQuery {
     } else if name.equals("wait") {
       throw Problem(.invalid, "wait requires handle. To follow a map's changes, use GET /v1/watch.")
     } else {
-      throw context.unknownParameter(name, known: "prefix, limit, after, values and order")
+      throw context.unknownParameter(name, known: "prefix, limit, after, before, values, order, count and read")
     }
   }
 
@@ -59,6 +76,58 @@ struct ListingQuery {
     } else {
       throw Problem(.invalid, "order must be key, -key, value, -value or hash.")
     }
+  }
+
+  /// - Parameter map: with the mark of its mode.
+  func range(of map: [UInt8], _ limits: Limits) throws(Problem) -> RangeQuery {
+    var range: RangeQuery = RangeQuery(map: map)
+    (range.prefix, range.limit, range.isCount, range.readLevel) = (prefix, limit, isCount, readLevel)
+    range.showsValues = showsValues ?? (order == .number)
+    if order == .number {
+      range.order = isDescending ? .descendingNumber : .ascendingNumber
+    } else if !hasOpaqueCursor(in: map) {
+      (range.order, range.isReversed) = (.key, isDescending)
+    } else if isCount || !before.isEmpty {
+      throw Problem(.invalid, "count and before cannot be combined with order=hash.")
+    } else if order == nil, after.first == Self.keyCursorMark {
+      let digits: [UInt8] = after.dropFirst().compactMap { Text.hexDigit($0).map { UInt8($0) } }
+      guard digits.count == after.count - 1, digits.count.isMultiple(of: 2), !digits.isEmpty else { throw .badCursor }
+      (range.order, range.after) = (
+        .key, stride(from: 0, to: digits.count, by: 2).map { digits[$0] << 4 | digits[$0 + 1] }
+      )
+    } else if order == nil, after.isEmpty, !prefix.isEmpty {
+      (range.order, range.allowsHashOrder) = (.key, true)
+    } else {
+      let (partition, tag): (UInt16, UInt32) = try cursor()
+      range.after = KeyOrder.position(partition: partition, tag: tag)
+    }
+    if !hasOpaqueCursor(in: map) {
+      (range.after, range.before) = try (position(after, range.order, limits), position(before, range.order, limits))
+    }
+    return range
+  }
+
+  /// Whether the client has left the order to the node, or has chosen hash order.
+  func hasOpaqueCursor(in map: [UInt8]) -> Bool {
+    order == .place || order == nil && !isCount && before.isEmpty && map.first != KeyRef.atomicMark
+  }
+
+  private func position(_ text: [UInt8], _ order: KeyOrder, _ limits: Limits) throws(Problem) -> [UInt8]? {
+    guard !text.isEmpty else { return nil }
+    let bound: ListingTerms.Bound = order.isNumeric ? try bound(text, limits) : ListingTerms.Bound(key: text)
+    guard bound.key.count <= limits.key else { throw .keyTooLong }
+    return order.position(bound.number, key: bound.key)
+  }
+
+  /// The `after` that continues at a position in hash or key order.
+  func cursor(at position: [UInt8], of range: RangeQuery) -> [UInt8] {
+    guard range.order != .hash else {
+      let (partition, tag): (UInt16, UInt32) = KeyOrder.cursor(at: position)
+      return Array(Self.text(ofCursor: partition, tag).utf8)
+    }
+    guard hasOpaqueCursor(in: range.map) else { return position }
+    let digits: [UInt8] = Array("0123456789abcdef".utf8)
+    return position.reduce(into: [Self.keyCursorMark]) { $0 += [digits[Int($1 >> 4)], digits[Int($1 & 15)]] }
   }
 
   /// The state of a listing with values or in an order; nil for one of keys alone.
@@ -82,7 +151,9 @@ struct ListingQuery {
   private func bound(_ text: [UInt8], _ limits: Limits) throws(Problem) -> ListingTerms.Bound {
     guard let slash = text.firstIndex(of: UInt8(ascii: "/")), text.count - slash - 1 <= limits.key,
       let number = text[..<slash].withUnsafeBytes({ ListingNumber($0) })
-    else { throw Problem(.invalid, "after must be the previous page's next, a number and a key: 42/name.") }
+    else {
+      throw Problem(.invalid, "after and before must be a number and a key, like the previous page's next: 42/name.")
+    }
     return ListingTerms.Bound(number: number, key: [UInt8](text[(slash + 1)...]))
   }
 
@@ -92,7 +163,7 @@ struct ListingQuery {
     let digits = after.compactMap { Text.hexDigit($0) }
     let value = digits.reduce(UInt64(0)) { $0 << 4 | UInt64($1) }
     guard after.count == 12, digits.count == 12, value >> 32 < partitionCount else {
-      throw Problem(.invalid, "after must be the previous page's next.")
+      throw .badCursor
     }
     return (UInt16(value >> 32), UInt32(truncatingIfNeeded: value))
   }
@@ -102,4 +173,8 @@ struct ListingQuery {
     let digits = String(UInt64(partition) << 32 | UInt64(tag), radix: 16)
     return String(repeating: "0", count: 12 - digits.count) + digits
   }
+}
+
+extension Problem {
+  static var badCursor: Problem { Problem(.invalid, "after must be the previous page's next.") }
 }

@@ -1,0 +1,160 @@
+import Basics
+import Engine
+import Topology
+import Wire
+
+/// Lists keys at their owners, and deletes them like a client would. So watchers, workers and copies see ordinary deletions.
+final class DeletionTask: RangeClient {
+  private enum Step {
+    /// The keys that are stored under this name.
+    case keys([UInt8])
+    case settings
+  }
+
+  var id: UInt32 = 0
+  var replyTo: ReplyTarget = .nobody
+  private var request: DeletionRequest
+  private let steps: [Step]
+  private var reader: RangeReader?
+  private var nextElement: Int = DeletionTask.writeElement + 1
+  /// The keys to delete next, from `offset` on.
+  private var page: RangePage = RangePage()
+  private var offset: Int = 0
+  private var (listed, pending, deleted): (Int, Int, Int) = (0, 0, 0)
+  private var failure: SavedFailure?
+
+  private static var writeElement: Int { 0 }
+  /// The deletions that one task has in flight, and the tasks of one core.
+  private static var window: Int { 128 }
+  private static var maximumTasks: Int { 128 }
+
+  init(_ request: DeletionRequest, _ context: inout some TaskHost) throws(Problem) {
+    guard context.cluster.permits(.rangeQueries) else { throw .needs(.rangeQueries) }
+    guard context.state.deletions < Self.maximumTasks else { throw .overloaded }
+    // Resetting the mode hides the keys that were written meanwhile, so those get a second pass.
+    let modes: [Step] =
+      request.map.isEmpty ? [] : [KeyRef.atomicMark, KeyRef.cacheMark].map { .keys([$0] + request.map) }
+    let visible: [UInt8] = request.map.withUnsafeBytes { Array(context.maps.marked($0)) }
+    steps = request.listing.prefix.isEmpty ? [.keys(request.map)] + modes + [.settings] + modes : [.keys(visible)]
+    self.request = request
+    if request.listing.prefix.isEmpty { self.request.listing.order = .place }
+    guard request.step < steps.count else { throw .badCursor }
+  }
+
+  func target(element: Int, _ context: inout some TaskHost) -> ReplyTarget {
+    .task(id, element: UInt32(truncatingIfNeeded: element), client: nil)
+  }
+
+  func start(_ context: inout some TaskHost) {
+    context.state.deletions += 1
+    context.tasks.add(self)
+    context.tasks.wake(id)
+    // It must not delete what the client's next requests write.
+    if case .http(let client, _) = replyTo { context.setHeld(true, client) }
+  }
+
+  func resume(_ context: inout some TaskHost) {
+    if let reader { return handle(reader.resume(self, &context), &context) }
+    guard failure == nil else { return finish(&context) }
+    guard offset == page.records.count else { return deleteKeys(&context) }
+    guard request.step < steps.count, listed < request.limit else { return finish(&context) }
+    do { try begin(steps[request.step], &context) } catch {
+      failure = SavedFailure(OperationResult(error))
+      finish(&context)
+    }
+  }
+
+  func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
+    guard element == Self.writeElement else {
+      return handle(reader?.receive(result, element: element, self, &context), &context)
+    }
+    if result.status == .noContent { deleted += 1 }
+    if result.status.isError, result.status != .notFound, failure == nil { failure = SavedFailure(result) }
+    endWrite(&context)
+  }
+
+  private func endWrite(_ context: inout some TaskHost) {
+    pending -= 1
+    if pending == 0 { context.tasks.wake(id) }
+  }
+
+  private func begin(_ step: Step, _ context: inout some TaskHost) throws(Problem) {
+    guard case .keys(let map) = step else { return try resetSettings(&context) }
+    var query: RangeQuery = try request.listing.range(of: map, context.limits)
+    (query.limit, query.bytes, query.readLevel) = (min(1024, request.limit - listed), 48 << 10, .committed)
+    reader = RangeReader(query, firstElement: nextElement, &context)
+    resume(&context)
+  }
+
+  private func handle(_ outcome: RangeReader.Outcome?, _ context: inout some TaskHost) {
+    guard let outcome, let finished: RangeReader = reader.take() else { return }
+    nextElement = finished.nextElement
+    switch outcome {
+    case .failure(let cause): failure = cause
+    case .page(let found):
+      (page, offset, listed) = (found, 0, listed + found.count)
+      request.listing.after = found.next.map { request.listing.cursor(at: $0, of: finished.query) } ?? []
+      if found.next == nil { request.step += 1 }
+    }
+    context.tasks.wake(id)
+  }
+
+  private func deleteKeys(_ context: inout some TaskHost) {
+    pending += 1
+    for _ in 0..<Self.window { page.readRecord(at: &offset) { delete($0, &context) } }
+    endWrite(&context)
+  }
+
+  private func delete(_ record: RecordView, _ context: inout some TaskHost) {
+    var operation: Operation = Operation(kind: .delete, key: KeyRef(map: record.map, key: record.key))
+    // A cache has neither copies nor a journal.
+    if record.map.first != KeyRef.cacheMark { (operation.hasOptions, operation.options) = (true, request.options) }
+    context.maps.noteCheck(record.map, &operation)
+    context.turn.budget.charge(TurnBudget.stepCost)
+    pending += 1
+    let place: Destination = Destination(rawValue: context.destination(of: &operation))
+    let result: OperationResult? = context.submit(&operation, at: place, over: nil, mayQueue: true) {
+      target(element: Self.writeElement, &$0)
+    }
+    if let result { receive(result, element: Self.writeElement, &context) }
+  }
+
+  private func resetSettings(_ context: inout some TaskHost) throws(Problem) {
+    request.step += 1
+    let name: UnsafeRawBufferPointer = context.turn.scratch.copy(request.map)
+    guard !context.maps.settings(of: name).isDefault else {
+      request.step = steps.count
+      return finish(&context)
+    }
+    let task: MapSettingsTask = try MapSettingsTask(name, .remove, sync: request.options.sync, &context)
+    task.replyTo = target(element: Self.writeElement, &context)
+    pending += 1
+    task.start(&context)
+  }
+
+  private func finish(_ context: inout some TaskHost) {
+    context.state.deletions -= 1
+    context.tasks.remove(id)
+    let isFinished: Bool = request.step == steps.count
+    var json: JSONWriter = JSONWriter()
+    json.object {
+      $0.add("deleted", deleted)
+      $0.add("next", isFinished ? nil : String(decoding: request.cursor, as: UTF8.self))
+    }
+    var result: OperationResult = OperationResult(value: context.turn.scratch.copy(json.finish()))
+    result.contentType = RecordContentType(code: ContentType.json)
+    failure?.withResult { cause in
+      let progress: String = deleted > 0 ? "Stopped after deleting \(deleted) of the keys. " : ""
+      // 503 would promise that nothing has changed.
+      let status: Status = cause.status == .unavailable && deleted > 0 ? .unknownResult : cause.status
+      result = OperationResult(context.turn.problem(status, progress + String(decoding: cause.message, as: UTF8.self)))
+    }
+    if failure == nil, isFinished, request.listing.prefix.isEmpty {
+      context.shard.log(.notice, "the map was deleted", type: "MAP") {
+        $0.add("map", request.map.isEmpty ? "default" : String(decoding: request.map, as: UTF8.self))
+      }
+    }
+    context.finish(replyTo, result, pin: .none)
+    if case .http(let client, _) = replyTo { context.setHeld(false, client) }
+  }
+}
