@@ -60,6 +60,11 @@ struct KeyOptions: ParsableArguments {
       url += "\(url.contains("?") ? "&" : "?")\(name)=\(URLText.encode(value, inQuery: true))"
     }
     let target = try Target(url)
+    let segments: [Substring] = url.prefix { $0 != "?" && $0 != "#" }.split(
+      separator: "/", omittingEmptySubsequences: false)
+    if method == "DELETE", segments.count == 6, segments[3...4] == ["v1", "maps"] {
+      throw ClientFailure(description: "\"\(key)\" names a map, not a key. To delete the map, use kvd map --delete.")
+    }
     let home = try isURL && !ClientToken.current().isEmpty ? connection.homeAddress() : nil
     let sendsToken = home?.isOrigin(of: target) ?? true
     let response = try target.request(method, body: body, fields: fields, sendsToken: sendsToken)
@@ -215,15 +220,22 @@ struct Delete: ClientCommand {
   private func deleteMatchingKeys() throws -> Int {
     let (node, map) = (try options.connection.address(), options.map ?? "default")
     var listing = try KeyListing(node, map: map, prefix: prefix ?? "")
+    if dryRun { return try listing.count() }
     var progress = ProgressLine()
     defer { progress.clear() }
     var count = 0
     do {
-      while let keys = try listing.nextPage() {
-        progress.show("\(dryRun ? "counting" : "deleting"): \(counted(count, "key"))")
-        if dryRun { count += keys.count } else { try delete(keys, in: map, at: node, count: &count) }
+      // Older nodes cannot delete a prefix, and --all keeps the settings.
+      if prefix != nil,
+        try KeyDeletion(node: node, map: map, prefix: prefix, syncs: sync.isOn).run(count: &count) == nil
+      {
+        return count
       }
-    } catch let error where count > 0 && !dryRun {
+      while let keys = try listing.nextPage() {
+        progress.show("deleting: \(counted(count, "key"))")
+        try delete(keys, in: map, at: node, count: &count)
+      }
+    } catch let error where count > 0 {
       throw ClientFailure(description: "\(error)\nStopped after deleting \(counted(count, "key")).")
     }
     return count

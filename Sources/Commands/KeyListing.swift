@@ -5,11 +5,12 @@ import KVClientCore
 import ServerWire
 import Wire
 
-/// Lists the keys of a map page by page, in no particular order.
+/// Lists the keys of a map page by page.
 struct KeyListing {
   private let node: NodeAddress
   private let path: String
   private var options: String
+  private var isSelection: Bool = false
   /// Whether to accept the listing of a node without a majority, which may lack any number of keys.
   var acceptsOutdatedKeys = false
   /// Empty before the first page, nil after the last.
@@ -18,7 +19,27 @@ struct KeyListing {
   init(_ node: NodeAddress, map: String, prefix: String, pageSize: Int = 10_000) throws {
     self.node = node
     path = try mapPath(map) + "?prefix=" + URLText.encode(prefix, inQuery: true)
-    options = "&order=hash&limit=\(pageSize)"
+    // The node can use an index for a prefix, if the order is left to it.
+    options = (prefix.isEmpty ? "&order=hash" : "") + "&limit=\(pageSize)"
+  }
+
+  /// Has the node sort and filter the keys.
+  mutating func select(_ parameters: KeyValuePairs<String, String?>, after: String?) {
+    options = parameters.compactMap { name, value in value.map { "&\(name)=\(URLText.encode($0, inQuery: true))" } }
+      .joined()
+    (cursor, isSelection) = (after ?? "", true)
+  }
+
+  /// The number of keys. Nodes before 0.5.0 cannot count, so their keys are listed.
+  mutating func count() throws -> Int {
+    let selection: String = isSelection ? options + "&after=" + URLText.encode(cursor ?? "", inQuery: true) : ""
+    let response: HTTPResponse = try node.target(path + selection + "&count=true").request("GET")
+    if response.status == 200, acceptsOutdatedKeys || response["kvd-stale"] != "cut-off" {
+      return try response.readJSON(from: node.authority) { Int($0["count"]?.integer ?? 0) }
+    }
+    var total: Int = 0
+    while let page: [[UInt8]] = try nextPage() { total += page.count }
+    return total
   }
 
   /// The next page, which may be empty; nil after the last one.
@@ -27,7 +48,7 @@ struct KeyListing {
     let target = try node.target(
       path + options + (after.isEmpty ? "" : "&after=" + URLText.encode(after, inQuery: true)))
     let response = try request(target, wasReached: !after.isEmpty)
-    if response.status == 400, after.isEmpty, !options.isEmpty {
+    if response.status == 400, after.isEmpty, !options.isEmpty, !isSelection {
       // The node is older than 0.3.0, or its limits.listingKeys is lower.
       options = ""
       return try nextPage()
@@ -71,6 +92,12 @@ struct Keys: ClientCommand {
   @Argument(help: "List only keys that start with this prefix.") var prefix: String?
   @Option(help: "Map to list.") var map = "default"
   @Option(help: ArgumentHelp("Print only the first n keys.", valueName: "n")) var limit: Int?
+  @Option(help: ArgumentHelp("List only keys that come after this one.", valueName: "key")) var after: String?
+  @Option(help: ArgumentHelp("List only keys that come before this one.", valueName: "key")) var before: String?
+  @Flag(help: "Start with the last key.") var reverse: Bool = false
+  @Flag(help: "Sort by numeric value. --after and --before then take a number and a key: 42/name.") var byValue: Bool =
+    false
+  @Option(help: ArgumentHelp("local, committed or linearizable.", valueName: "level")) var read: String?
   @Flag(help: "Print keys as they arrive, without sorting them.") var unsorted = false
   @Flag(help: "Print only the number of keys.") var count = false
   @Flag(help: "Print one JSON object per key.") var json = false
@@ -87,13 +114,19 @@ struct Keys: ClientCommand {
   func execute() throws {
     var listing = try KeyListing(connection.address(), map: map, prefix: prefix ?? "")
     listing.acceptsOutdatedKeys = true
+    let isSelection: Bool = reverse || byValue || after ?? before ?? read != nil
+    if isSelection {
+      let order: String = (reverse ? "-" : "") + (byValue ? "value" : "key")
+      let pageSize: String? = limit.flatMap { $0 < 1000 ? "\($0)" : nil }
+      listing.select(
+        ["order": order, "values": "false", "before": before, "read": read, "limit": pageSize], after: after)
+    }
     if count {
-      var total = 0
-      while let page = try listing.nextPage() { total += page.count }
+      let total: Int = try listing.count()
       return try StandardOutput.write(json ? "{\"count\":\(total)}\n" : "\(total)\n")
     }
     var remaining = limit ?? .max
-    var page: [[UInt8]]? = unsorted ? [] : try sortedKeys(&listing)
+    var page: [[UInt8]]? = unsorted || isSelection ? [] : try sortedKeys(&listing)
     while let keys = page?.prefix(remaining) {
       try print(keys)
       remaining -= keys.count

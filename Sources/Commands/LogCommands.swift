@@ -66,6 +66,8 @@ struct LogTail: ClientCommand {
     commandName: "tail", abstract: "Print the last messages of a log, and follow it.")
   @Argument(help: "Name of the log.") var log: String
   @Option(help: "Position of the first message to print. (default: the last ten messages)") var from: UInt64?
+  @Option(help: ArgumentHelp("Number of messages to start with, unless --from is given.", valueName: "n")) var last:
+    UInt64 = 10
   @Flag(help: "Exit after the last message instead of waiting for more.") var once = false
   @Flag(help: "Print each message as a JSON object with its position and time.") var json = false
   @OptionGroup var connection: NodeOptions
@@ -83,7 +85,7 @@ struct LogTail: ClientCommand {
   func execute() throws {
     // Asked even if `from` is given: it tells a wrong address from a node that goes away during the first wait.
     let start = try ask("?limit=1", wasReached: false)
-    var next = max(from ?? max(max(start.last, 10) - 9, start.first), 1)
+    var next = max(from ?? max(start.last - min(start.last, last) + 1, start.first), 1)
     // Nodes up to 0.2.0 have no cursors, and refuse to be asked for one.
     let probe = try Target.log(log, "?limit=1&ids=cursor", at: connection.address())
     let hasCursors = try Retry.untilAnswered(wasReached: true) { try probe.request("GET") }.status != 400

@@ -58,7 +58,7 @@ struct MapSettingsReport {
 /// `kvd map`: shows or changes the settings of a map.
 struct MapCommand: ClientCommand {
   static let configuration = CommandConfiguration(
-    commandName: "map", abstract: "Show or change the settings of a map.",
+    commandName: "map", abstract: "Show or change the settings of a map, or delete it.",
     discussion: "Settings that are not specified keep their values.")
   @Argument(help: "Name of the map.") var map: String
   @Option(help: "replicated, cache, atomic or checked.") var mode: String?
@@ -73,10 +73,14 @@ struct MapCommand: ClientCommand {
   var quota: String?
   @Option(help: "Whether every write waits for the disk: on or off.") var sync: String?
   @Flag(help: "Change the mode even if that hides the map's keys.") var force = false
+  @Flag(help: "Delete all keys of the map, and its settings.") var delete: Bool = false
   @Flag(help: "Print the settings as a JSON object.") var json = false
   @OptionGroup var connection: NodeOptions
 
+  private var hasChanges: Bool { [mode, ttl, replicas, history, evict, quota, sync].contains { $0 != nil } }
+
   mutating func validate() throws {
+    if delete, hasChanges { throw ValidationError("--delete cannot be combined with settings.") }
     if ttl == "none" { ttl = "0" }
     _ = try ttl.map(parseTimeToLive)
     if let mode, !["replicated", "cache", "atomic", "checked"].contains(mode) {
@@ -93,8 +97,15 @@ struct MapCommand: ClientCommand {
 
   func execute() throws {
     let node = try connection.address()
+    guard !delete else {
+      var count: Int = 0
+      if let refusal: HTTPResponse = try KeyDeletion(node: node, map: map, prefix: nil).run(count: &count) {
+        throw refusal.failure(from: node.authority)
+      }
+      return try StandardOutput.write(json ? "{\"deleted\":\(count)}\n" : "\(counted(count, "key")) deleted\n")
+    }
     var response = try MapSettingsReport.request(map, at: node)
-    if [mode, ttl, replicas, history, evict, quota, sync].contains(where: { $0 != nil }) {
+    if hasChanges {
       let current = try response.readJSON(from: node.authority) { MapSettingsReport($0["settings"]) }
       if let mode, !force { try protectKeys(from: current.mode, to: mode, at: node) }
       response = try node.target(mapPath(map)).request("PUT", body: body(changing: current))

@@ -29,7 +29,7 @@ extension KVMap {
   ///
   /// - Parameters:
   ///   - prefix: what they begin with.
-  ///   - order: each page of an order looks through the whole map, so use it for the first ones, or for small maps.
+  ///   - order: the first listing with a prefix or an order makes the nodes build an index.
   ///   - isReversed: the last ones first; not of the order `any`.
   public func keys(prefix: String = "", order: KVOrder = .any, isReversed: Bool = false) -> KVKeys {
     KVKeys(reader: ListingReader(client, map, prefix, order, isReversed: isReversed, showsValues: false))
@@ -83,7 +83,9 @@ public struct KVItems<Value: Codable & Sendable>: AsyncSequence, Sendable {
         var (bytes, revision) = (found.value, found.revision)
         if bytes == nil {
           // Listings omit large values. The key may be gone by now.
-          let answer = try await map.client.call(.get, map: map.map, key: key, terms: ClientTerms())
+          var terms: ClientTerms = ClientTerms()
+          if reader.readLevel != .local { terms.concern = FrameConcern(read: reader.readLevel) }
+          let answer = try await map.client.call(.get, map: map.map, key: key, terms: terms)
           if answer.status != 404, let current = answer.revision { (bytes, revision) = (answer.bytes, current) }
         }
         guard let bytes, let value: Value = try map.decoder.decodeOrSkip(bytes, key: key) else { continue }
@@ -117,6 +119,10 @@ struct ListingReader: Sendable {
   private var place: FrameListing? = FrameListing(keys: ListingReader.pageCount, slots: .max)
   /// The page's keys, the next one at the end.
   private var page: [Found] = []
+  private(set) var readLevel: ReadLevel = .local
+  private var limit: Int = .max
+  /// What to ask nodes before 0.5.0 for; nil if they cannot serve the listing.
+  private var fallback: ListingTerms?
 
   init(
     _ client: KVClient, _ map: [UInt8], _ prefix: String, _ order: KVOrder, isReversed: Bool, showsValues: Bool
@@ -127,13 +133,32 @@ struct ListingReader: Sendable {
     terms.order = order == .key ? .key : order == .number ? .number : .place
     terms.isDescending = isReversed
     terms.showsValues = showsValues
+    (fallback, terms.isWhole) = (terms, true)
+    if order == .any, !prefix.isEmpty { (terms.order, terms.isDescending, terms.allowsHashOrder) = (.key, false, true) }
+  }
+
+  init(_ client: KVClient, _ map: [UInt8], _ range: KVRange, read level: KVReadLevel, showsValues: Bool) {
+    let order: KVOrder = range.order == .any && range.after ?? range.before != nil ? .key : range.order
+    self.init(client, map, range.prefix, order, isReversed: range.isReversed, showsValues: showsValues)
+    (terms.behind, terms.before) = (range.after?.bound, range.before?.bound)
+    (readLevel, limit, fallback) = (level.level, range.limit ?? .max, nil)
+  }
+
+  /// The number of keys.
+  mutating func count() async throws -> Int {
+    (terms.isCount, terms.order) = (true, terms.order == .place ? .key : terms.order)
+    let bytes: ArraySlice<UInt8> = try await call(.listValues, FrameListing()).bytes.dropFirst(FrameListing.count)
+    return bytes.reversed().reduce(0) { $0 << 8 | Int($1) }
   }
 
   /// The next key; nil after the last one.
   mutating func next() async throws -> Found? {
+    guard limit > 0 else { return nil }
     while page.isEmpty {
       guard let place else { return nil }
-      if terms.order == .place {
+      if terms.isWhole {
+        try await readMerged(place)
+      } else if terms.order == .place {
         let (found, next) = try await ask(place)
         page = found
         self.place = Int(next.partition) < partitionCount ? next : nil
@@ -142,10 +167,28 @@ struct ListingReader: Sendable {
       }
       page.reverse()
     }
+    limit -= 1
     return page.removeLast()
   }
 
-  /// The first ones of all that come behind the last page.
+  /// Reads a page that the node has merged from all partitions.
+  private mutating func readMerged(_ start: FrameListing) async throws {
+    let next: FrameListing
+    do { (page, next) = try await ask(start) } catch KVError.refused(400, _) where fallback != nil {
+      if terms.allowsHashOrder { terms = fallback! } else { terms.isWhole = false }
+      return
+    }
+    terms.allowsHashOrder = false
+    if Int(next.partition) < partitionCount {
+      (terms.order, place) = (.place, next)
+    } else if next.end != 0, let last: Found = page.last {
+      terms.behind = ListingTerms.Bound(number: last.number, key: last.key)
+    } else {
+      place = nil
+    }
+  }
+
+  /// Merges the next page from each run of partitions, for nodes before 0.5.0.
   private mutating func readSorted() async throws {
     var part: FrameListing? = place
     terms.before = nil
@@ -189,17 +232,27 @@ struct ListingReader: Sendable {
   /// Asks for some keys from a place on. Returns them, and where to go on.
   private func ask(_ place: FrameListing) async throws -> ([Found], FrameListing) {
     // Nodes of version 0.1.0 list keys alone.
-    let isPlain = terms.order == .place && !terms.showsValues
+    let isPlain = terms.order == .place && !terms.showsValues && !terms.isWhole
+    let answer: ClientAnswer = try await call(isPlain ? .list : .listValues, place)
+    let next = answer.bytes.withUnsafeBytes { FrameListing($0.baseAddress!) }
+    return (isPlain ? try names(answer) : records(answer, Int(next.keys)), next)
+  }
+
+  private func call(_ operation: FrameOperation, _ place: FrameListing) async throws -> ClientAnswer {
+    guard [terms.behind, terms.before].allSatisfy({ $0?.key.count ?? 0 <= UInt16.max }) else {
+      throw KVError.refused(status: 414, reason: "A bound of the range is longer than any key.")
+    }
     var listing = ClientTerms()
     listing.listing = FrameListing(
-      partition: place.partition, tag: place.tag, keys: ListingReader.pageCount, slots: .max)
+      partition: place.partition, tag: place.tag, keys: min(Self.pageCount, UInt32(clamping: max(1, limit))),
+      slots: .max)
+    if readLevel != .local { listing.concern = FrameConcern(read: readLevel) }
     let answer = try await client.call(
-      isPlain ? .list : .listValues, map: map, key: key, value: isPlain ? [] : terms.bytes, terms: listing)
+      operation, map: map, key: key, value: operation == .list ? [] : terms.bytes, terms: listing)
     guard answer.bytes.count >= FrameListing.count else {
       throw KVError.refused(status: answer.status, reason: answer.sentence)
     }
-    let next = answer.bytes.withUnsafeBytes { FrameListing($0.baseAddress!) }
-    return (isPlain ? try names(answer) : records(answer, Int(next.keys)), next)
+    return answer
   }
 
   private func names(_ answer: ClientAnswer) throws -> [Found] {

@@ -27,6 +27,11 @@ public struct KVLog<Message: Codable & Sendable>: Sendable {
   ///   that is appended. Where older messages are gone, or the log has started again, it continues with the oldest
   ///   that is there: see ``KVMessage/followsGap``.
   public func messages(from position: Int = 0) -> KVMessages<Message> { KVMessages(log: self, position: position) }
+
+  /// The newest messages, oldest first, and then those that are yet to come.
+  public func messages(last count: Int) -> KVMessages<Message> {
+    KVMessages(log: self, position: 0, tail: UInt64(clamping: count))
+  }
 }
 
 /// A message of a log.
@@ -52,16 +57,19 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
 
   let log: KVLog<Message>
   let position: Int
+  /// If set, it begins so many messages before the end instead.
+  var tail: UInt64?
 
   /// Begins to read.
   public func makeAsyncIterator() -> Iterator {
-    Iterator(log: log, next: position == .max ? .max : UInt64(Swift.max(0, position)))
+    Iterator(log: log, next: position == .max ? .max : UInt64(Swift.max(0, position)), tail: tail)
   }
 
   /// Reads one message after the other, in pages of 64 KiB.
   public struct Iterator: AsyncIteratorProtocol {
     let log: KVLog<Message>
     private var position: LogPosition
+    private var tail: UInt64?
     /// The page's messages, the next one at the end.
     private var page: [Record] = []
 
@@ -71,8 +79,8 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
       let bytes: [UInt8]
     }
 
-    init(log: KVLog<Message>, next: UInt64) {
-      self.log = log
+    init(log: KVLog<Message>, next: UInt64, tail: UInt64?) {
+      (self.log, self.tail) = (log, tail)
       position = LogPosition(next: next)
     }
 
@@ -89,6 +97,10 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
     }
 
     private mutating func advance() async throws {
+      if let count: UInt64 = tail {
+        let head: MessagePage = try await read(FrameRange(from: UInt64(Int64.max), count: 1, bytes: 1), 0).head
+        (position, tail) = (LogPosition(next: Swift.max(head.first, head.last + 1 - Swift.min(head.last, count))), nil)
+      }
       // The first read doesn't wait: it fixes what "now" is, and which log the position is of.
       let wait = position.hasPage ? ClientWatch.patience : 0
       let (head, cluster, records) = try await read(FrameRange(from: position.next, count: 1000, bytes: 64 << 10), wait)

@@ -6,8 +6,8 @@ struct LogPosition {
   private(set) var next: UInt64
   /// Whether messages may be missing before the next one that is handed out.
   private var hasGap = false
-  /// Of the last page. A log that is removed or replaced gets another base.
-  private var generation: (cluster: UniqueID, base: UInt64)?
+  /// Of the last page. A log that is removed or replaced gets another base, and an empty one has none yet.
+  private var generation: (cluster: UniqueID, base: UInt64?)?
   /// The last message that was read.
   private(set) var last: (position: UInt64, epoch: Epoch)?
 
@@ -18,12 +18,12 @@ struct LogPosition {
 
   /// Returns false if the page is of another log than those before it. Reading starts over then.
   mutating func accept(_ page: MessagePage, from cluster: UniqueID) -> Bool {
-    let isSame = generation.map { $0.cluster == cluster && $0.base == page.base } ?? true
+    let isSame = generation.map { $0.cluster == cluster && $0.base ?? page.base == page.base } ?? true
     guard isSame, page.last >= last?.position ?? 0 else {
       restart()
       return false
     }
-    generation = (cluster, page.base)
+    generation = (cluster, page.last > 0 ? page.base : nil)
     if next != 0, next < page.first { hasGap = true }
     // Messages that were under way when a reader started "now" may have been taken back since.
     next = next == .max ? min(page.next, page.last + 1) : page.next

@@ -115,6 +115,7 @@ struct MemoryData: Sendable {
         ? ClientAnswer(error: 409, "Not applied: a checked map only accepts writes of whole values.")
         : execute(view, name)
     case .list, .listValues: answer = list(name, view)
+    case .deleteKeys: answer = deleteKeys(name, of: map)
     case .readChanges: answer = readChanges(name, view)
     case .appendMessage: answer = appendMessage(name.key, view)
     case .readMessages: answer = readMessages(name.key, view)

@@ -69,6 +69,7 @@ extension MemoryData {
     var body: [UInt8] = []
     if view.operation == .listValues, let terms = ListingTerms(view.record.value) {
       found = sorted(found, terms)
+      if terms.isCount { withUnsafeBytes(of: UInt64(exchange(&found, with: []).count).littleEndian) { body += $0 } }
       for name in found { body += record(name, items[name]!, isChange: false) }
     } else {
       for (place, name) in found.enumerated() {
@@ -80,6 +81,22 @@ extension MemoryData {
     var bytes = [UInt8](repeating: 0, count: FrameListing.count)
     bytes.withUnsafeMutableBytes { range.write(to: $0.baseAddress!) }
     return ClientAnswer(status: 200, bytes: bytes + body)
+  }
+
+  /// Executes `deleteKeys`.
+  mutating func deleteKeys(_ name: Name, of map: [UInt8]) -> ClientAnswer {
+    let isWhole: Bool = name.key == [UInt8(ascii: "*")]
+    guard isWhole || name.key.count > 1 else { return ClientAnswer(error: 400, "Not applied: the prefix is empty.") }
+    let stored: [[UInt8]] =
+      isWhole ? [map, [RecordLayout.atomicMark] + map, [RecordLayout.cacheMark] + map] : [name.map]
+    let found: [Name] = stored.flatMap { names(Name(map: $0, key: name.key)) }
+    guard found.isEmpty || !maps.isChecked(map) else {
+      return ClientAnswer(
+        error: 409, "Not applied: the in-memory node deletes the keys of a checked map only one by one.")
+    }
+    for key in found { store(Item(), key) }
+    if isWhole { _ = maps.set(map, SettingsDocument(KVMapSettings()).bytes) }
+    return ClientAnswer(status: 200, bytes: Array(#"{"deleted":\#(found.count),"next":null}"#.utf8))
   }
 
   private func sorted(_ names: [Name], _ terms: ListingTerms) -> [Name] {

@@ -369,7 +369,9 @@ package struct ClientCore: ~Copyable {
       return true
     }
     if operation.version > Greeting.currentVersion, link(speaking: operation.version) == nil {
-      let release = [Greeting.ringVersion: "0.2.0", Greeting.settingsVersion: "0.3.0"][operation.version] ?? "0.4.0"
+      let release =
+        [Greeting.ringVersion: "0.2.0", Greeting.settingsVersion: "0.3.0", Greeting.syncVersion: "0.4.0"][
+          operation.version] ?? "0.5.0"
       refuse(tag, 503, "This feature requires kvd \(release) or later on all nodes.")
       return true
     }

@@ -117,7 +117,7 @@ package struct ClientOperation: Sendable {
     self.bytes = bytes
     isWrite = operation.isWrite
     isRepeatable =
-      !isWrite || operation == .touch || operation == .setMapSettings || terms.once != nil
+      !isWrite || operation == .touch || operation == .setMapSettings || operation == .deleteKeys || terms.once != nil
       || !terms.idempotencyKey.isEmpty
     // A request with a range is answered as soon as it is accepted.
     isPatient = operation == .send ? terms.range == nil : !isWrite && (terms.range != nil || operation == .readChanges)
@@ -127,6 +127,7 @@ package struct ClientOperation: Sendable {
     version =
       switch operation {
       case .readMapSettings, .setMapSettings: Greeting.settingsVersion
+      case .deleteKeys: Greeting.deletionVersion
       case _ where terms.concern?.sync == .required: Greeting.syncVersion
       default: isNew ? Greeting.ringVersion : Greeting.currentVersion
       }
@@ -321,7 +322,7 @@ extension FrameOperation {
   fileprivate var hasKey: Bool {
     switch self {
     case .list, .lost, .readChanges, .listValues, .appendMessage, .readMessages, .setLog, .batch, .readRing, .takeJob,
-      .finishJob, .pullJob, .readMapSettings, .setMapSettings:
+      .finishJob, .pullJob, .readMapSettings, .setMapSettings, .deleteKeys:
       false
     default: true
     }
