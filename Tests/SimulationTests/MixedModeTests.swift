@@ -14,7 +14,19 @@ import struct Engine.Core
     .recoversFromMassCrash, .recoversWithOperator, .staysReady,
   ]
 
-  static let leakCatcher: Violation.Invariant = .returnsMemory
+  static let otherCatchers: [Violation.Invariant] = [.returnsMemory, .completeListings]
+
+  @Test("a listing that lacks a confirmed key is caught")
+  func incompleteListing() {
+    var (world, run): (World, MixedRun) = cluster()
+    world.sendListings(to: 0, run)
+    world.advance(1000)
+    #expect(world.checker.violation == nil)
+    run.audit.confirmed += (0..<20).map { Audit.Write(key: "w-never-\($0)", isSynced: false, node: "", time: 0) }
+    world.sendListings(to: 0, run)
+    world.advance(1000)
+    #expect(world.checker.violation?.invariant == .completeListings)
+  }
 
   /// Three ready nodes with some confirmed keys.
   private func cluster(_ features: Set<Feature> = []) -> (World, MixedRun) {
@@ -34,7 +46,7 @@ import struct Engine.Core
     #expect(world.checker.violation == nil)
     world.hosts[0].machine!.cores[0].connections.memory.adjust(.pages, by: 1)
     world.expectReturnedMemory()
-    #expect(world.checker.violation?.invariant == Self.leakCatcher)
+    #expect(world.checker.violation?.invariant == .returnsMemory)
   }
 
   @Test("a crash within the promise passes the audit, and a second one is not injected")

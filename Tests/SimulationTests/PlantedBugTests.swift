@@ -254,7 +254,7 @@
         + LibraryTests.plants.flatMap(\.catchers) + ZoneOutageTests.catchers
         + PartialFaultTests.bugs.map(\.catcher) + [RestartTests.catcher]
       let planted: [Violation.Invariant] =
-        MixedModeTests.catchers + PipelineOrderTests.catchers + [MixedModeTests.leakCatcher]
+        MixedModeTests.catchers + PipelineOrderTests.catchers + MixedModeTests.otherCatchers
       #expect(Set(Violation.Invariant.allCases).subtracting(caught).subtracting(planted) == [])
     }
 

@@ -74,6 +74,9 @@ package struct Shard: ~Copyable {
     store.firstPartition..<(store.firstPartition &+ store.partitionTotal)
   }
 
+  /// How the ordered indexes differ from the tables; nil if they do not.
+  package var indexFault: String? { store.checkOrderedIndexes() }
+
   /// The number of cores that have partitions.
   package var shardCount: Int { configuration.shardCount }
 

@@ -44,6 +44,7 @@ package struct Violation: Equatable, Sendable, CustomStringConvertible {
     case recoversFromMassCrash = "the cluster recovers if all crashed nodes restart"
     case recoversWithOperator = "the cluster recovers after kvd recover"
     case staysReady = "dead members do not make the others unready"
+    case completeListings = "a listing has every confirmed key once, in order"
     case httpOrder = "pipelined HTTP requests on a key take effect in order"
     case binaryOrder = "a binary write overtakes no earlier operation on its key"
     case binaryReadsFollowWrites = "a binary read overtakes no earlier write of its key"

@@ -77,6 +77,10 @@ extension World {
     if options.has(.pipelining), run.checksOrigin, !isRival, isChanging || chance.permille(30) {
       sendPipeline(to: host, run)
     }
+    if options.has(.listings), run.checksOrigin, run.deployment.processes[host]!.hasOrigin == true, chance.permille(50)
+    {
+      sendListings(to: host, run)
+    }
     guard chance.permille(300) else { return }
     if options.has(.eviction), !isRival { openSession(host, [filler(through: host, run)]) { _, _ in } }
     run.audit.serial += 1

@@ -10,6 +10,7 @@ package enum Feature: String, CaseIterable, Sendable {
   case shards, zones, disks, joinList, otherCopies, clusterKey, leaveDelay, subnet
   // Workload.
   case library, batches, atomicBatches, eviction, bulk, watchers, pipelining, caches, expiry, logs, longValues
+  case listings
   // Operator actions.
   case rollingRestart, scaleOut, scaleIn, drain, replacement, fullRestart
   // Faults that last for a while.
@@ -29,7 +30,8 @@ package enum Feature: String, CaseIterable, Sendable {
     switch self {
     case .eviction, .bulk: 40
     case .multipleCrashes, .longValues, .leaveDelay, .timeoutScales: 150
-    case .shards, .zones, .disks, .otherCopies, .watchers, .stoppedClocks, .memoryPressure, .targetedFaults: 200
+    case .listings, .shards, .zones, .disks, .otherCopies, .watchers, .stoppedClocks, .memoryPressure, .targetedFaults:
+      200
     case .library, .atomicBatches, .pipelining, .caches, .expiry, .logs, .packetFaults, .badLinks, .firewall: 300
     case .crashes: 800
     default: 500
@@ -52,7 +54,7 @@ extension SimulationOptions {
   ) -> SimulationOptions {
     var random: Chance = Chance(seed: seed ^ 0x313ED)
     var options: SimulationOptions = SimulationOptions(seed: seed)
-    let general: [Feature] = Feature.allCases.filter { !Feature.ofDisks.contains($0) }
+    let general: [Feature] = Feature.allCases.filter { !Feature.ofDisks.contains($0) && $0 != .listings }
     options.features = Feature.draw(general, &random).union(enabled).subtracting(disabled)
     options.drawCluster(&random)
     options.drawWorkload(&random)
@@ -60,6 +62,8 @@ extension SimulationOptions {
     if options.has(.disks) { options.features!.formUnion(Feature.draw(Feature.ofDisks, &random).subtracting(disabled)) }
     // Simulated values are too small to use up the default.
     if random.permille(300) { options.turnBudget = 0 }
+    // Last, so that the kept seeds retain their other features.
+    options.features!.formUnion(Feature.draw([.listings], &random).subtracting(disabled))
     return options
   }
 
