@@ -93,7 +93,7 @@ extension EndpointState: EndpointService {
 
   func addMemory(to usage: inout MemoryUsage) {
     usage[.history] += watches.budget.used
-    usage[.clients] += streamMemory.bytes + watches.catchingUp.count * WatchReader.footprint
+    usage[.clients] += streamMemory.bytes
   }
 
   func viewChanged(from old: ClusterView?, to new: ClusterView, now: UInt64) {

@@ -3,7 +3,7 @@ import Engine
 import ServerWire
 import Wire
 
-/// The sum of `StreamedResponse.unsharedBytes` on one core.
+/// The sum of `StreamedResponse.unsharedBytes` and `readerBytes` on one core.
 final class StreamMemory {
   fileprivate(set) var bytes: Int = 0
 }
@@ -23,6 +23,8 @@ final class StreamedResponse {
   private var framing = StreamFraming()
   /// Memory that only this stream keeps alive, until `rest` has been written.
   var unsharedBytes: Int = 0 { didSet { memory.bytes += unsharedBytes - oldValue } }
+  /// The state of a watcher that is catching up.
+  var readerBytes: Int = 0 { didSet { memory.bytes += readerBytes - oldValue } }
   private let memory: StreamMemory
 
   /// Bytes that wait for a client at most.
@@ -66,7 +68,7 @@ final class StreamedResponse {
     client.pointee.output.gaps += 1
   }
 
-  deinit { memory.bytes -= unsharedBytes }
+  deinit { memory.bytes -= unsharedBytes + readerBytes }
 
   /// The connection, while it is open and carries this stream.
   func client(_ context: inout some TaskHost) -> UnsafeMutablePointer<Connection>? {

@@ -22,9 +22,6 @@ struct CatchUpQueue {
   /// Near the memory bound readers take turns one by one, since the pages of all cores can arrive at the same time.
   var isThrottled: Bool = false
 
-  /// The readers that wait for their turn.
-  var count: Int { waiting.count }
-
   private var capacity: Int { isThrottled ? 1 : 16 }
 
   /// When `next` has a reader (monotonic nanoseconds).

@@ -23,16 +23,25 @@ final class WatchReader: RequestTask {
   var isQueued = false
   /// Nested calls of `receive`.
   private var depth = 0
+  /// Its part of its client's `readerBytes`.
+  private var countedBytes: Int = 0
 
   /// Nanoseconds until a source that failed is asked again, at most.
   private static var retryInterval: UInt64 { 100_000_000 }
   /// Bytes that a subscription reads from a source without catching up before it is split: about ten round trips.
   private static var maximumBacklog: Int { 128 << 10 }
   /// Bytes of its offsets and sources.
-  static var footprint: Int { 12 << 10 }
+  private var footprint: Int { 12 << 10 + 24 * watch.asOf.capacity }
 
   init(_ watch: Watch, client: WatchTask?, markedAt: UInt64) {
     (self.watch, self.client, self.markedAt) = (watch, client, markedAt)
+  }
+
+  deinit { client?.stream.readerBytes -= countedBytes }
+
+  private func countMemory() {
+    client?.stream.readerBytes += footprint - countedBytes
+    countedBytes = footprint
   }
 
   /// Whether it waits for a source's result, or has events that are not in its client's output yet.
@@ -40,6 +49,7 @@ final class WatchReader: RequestTask {
 
   func start(_ context: inout some TaskHost) {
     context.tasks.add(self)
+    countMemory()
     proceed(&context)
   }
 
@@ -252,7 +262,8 @@ final class WatchReader: RequestTask {
       context.state.watches.catchingUp.pause(afterBytes: chunk.text.bytes.count, cores: cores, now: now)
     }
     stream.rest.append(chunk.text)
-    if !chunk.text.isEmpty { stream.unsharedBytes += chunk.text.bytes.capacity + Self.footprint }
+    if !chunk.text.isEmpty { stream.unsharedBytes += chunk.text.bytes.capacity }
+    countMemory()
     stream.flush(&context)
   }
 
