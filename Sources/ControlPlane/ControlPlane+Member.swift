@@ -332,7 +332,7 @@ extension ControlPlane {
         var changed = topology
         if changed.change(command) { propose(command, now) }
       case .setMap(let entry):
-        if topology.settings(of: entry.name).version == entry.settings.version { propose(command, now) }
+        if topology.position(for: entry) != nil { propose(command, now) }
       case .removeMember(let lost): if health(of: lost) != .healthy { giveUp(lost, now: now) }
       case .resize(let items):
         if items.allSatisfy({ topology.owns($0.partition, source) }) { propose(command, now) }

@@ -72,10 +72,11 @@ extension Topology {
     maps.first { $0.name == name }?.settings ?? MapSettings()
   }
 
-  /// Where a change of settings goes in `maps`; nil if the table is full, or if the map has changed since it was proposed.
+  /// Where a change of settings goes in `maps`; nil if the table is full, or if the map has changed since it was
+  /// proposed.
   ///
-  /// In a full table, a new map replaces the oldest entry with default settings. The proposal must not be older than that
-  /// entry, so it cannot apply a second time after its own entry was replaced.
+  /// In a full table, a new map replaces the oldest entry with default settings. The proposal must not be older than
+  /// that entry, so it cannot apply a second time after its own entry was replaced.
   package func position(for entry: MapEntry) -> Int? {
     if let own: Int = maps.firstIndex(where: { $0.name == entry.name }) {
       return maps[own].settings.version == entry.settings.version ? own : nil
