@@ -119,7 +119,10 @@ struct LogReader {
     }
     // An empty log may get its base only with the first message.
     if range.from == 1 || wasEmpty, generation?.life == page.generation.life { generation = page.generation }
-    let isOtherLog = generation.map { $0 != page.generation } ?? (hasSeenPrevious && range.from - 1 > page.last)
+    // A deleted log that was freed has the base 0 again.
+    let isFreed: Bool = page.last == 0 && page.generation.base == 0 && range.from > 1 && !wasEmpty
+    let isOtherLog =
+      generation.map { $0 != page.generation || isFreed } ?? (hasSeenPrevious && range.from - 1 > page.last)
     // A copy may be behind, and nothing wakes those who wait for it.
     if source == .fallback, isOtherLog || page.count == 0 && timeout > 0 { return .refuse }
     if source == .copy, isOtherLog {
