@@ -30,13 +30,16 @@ struct KeyListing {
     (cursor, isSelection) = (after ?? "", true)
   }
 
-  /// The number of keys. Nodes before 0.5.0 cannot count, so their keys are listed.
-  mutating func count() throws -> Int {
+  /// Nil if the node cannot count, as before 0.5.0.
+  func countAtNode() throws -> Int? {
     let selection: String = isSelection ? options + "&after=" + URLText.encode(cursor ?? "", inQuery: true) : ""
     let response: HTTPResponse = try node.target(path + selection + "&count=true").request("GET")
-    if response.status == 200, acceptsOutdatedKeys || response["kvd-stale"] != "cut-off" {
-      return try response.readJSON(from: node.authority) { Int($0["count"]?.integer ?? 0) }
-    }
+    guard response.status == 200, acceptsOutdatedKeys || response["kvd-stale"] != "cut-off" else { return nil }
+    return try response.readJSON(from: node.authority) { Int($0["count"]?.integer ?? 0) }
+  }
+
+  mutating func count() throws -> Int {
+    if let count: Int = try countAtNode() { return count }
     var total: Int = 0
     while let page: [[UInt8]] = try nextPage() { total += page.count }
     return total
@@ -114,7 +117,10 @@ struct Keys: ClientCommand {
   func execute() throws {
     var listing = try KeyListing(connection.address(), map: map, prefix: prefix ?? "")
     listing.acceptsOutdatedKeys = true
-    let isSelection: Bool = reverse || byValue || after ?? before ?? read != nil
+    // A node that can count can also find the first keys without listing all.
+    let isSelection: Bool =
+      try reverse || byValue || after ?? before ?? read != nil
+      || limit != nil && !unsorted && listing.countAtNode() != nil
     if isSelection {
       let order: String = (reverse ? "-" : "") + (byValue ? "value" : "key")
       let pageSize: String? = limit.flatMap { $0 < 1000 ? "\($0)" : nil }

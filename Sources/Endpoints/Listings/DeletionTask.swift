@@ -3,7 +3,8 @@ import Engine
 import Topology
 import Wire
 
-/// Lists keys at their owners, and deletes them like a client would. So watchers, workers and copies see ordinary deletions.
+/// Lists keys at their owners, and deletes them like a client would. So watchers, workers and copies see ordinary
+/// deletions.
 final class DeletionTask: RangeClient {
   private enum Step {
     /// The keys that are stored under this name.

@@ -9,8 +9,8 @@ final class FrameListingTask: RangeClient {
   var replyTo: ReplyTarget = .nobody
   private let reader: RangeReader
   private let isRelayed: Bool
-  /// The bytes that it holds of `BufferPool.pages`; nil until it has asked for them. Another node has reserved its own, and
-  /// two that waited for each other's memory would deadlock.
+  /// The bytes that it holds of `BufferPool.pages`; nil until it has asked for them. Another node has reserved its own,
+  /// and two that waited for each other's memory would deadlock.
   private var reserved: Int?
 
   init(_ operation: UnsafePointer<Operation>, _ context: inout some TaskHost) throws(Problem) {

@@ -152,7 +152,7 @@ struct ListingQuery {
     guard let slash = text.firstIndex(of: UInt8(ascii: "/")), text.count - slash - 1 <= limits.key,
       let number = text[..<slash].withUnsafeBytes({ ListingNumber($0) })
     else {
-      throw Problem(.invalid, "after and before must be a number and a key, like the previous page's next: 42/name.")
+      throw Problem(.invalid, "before and after must be a number and a key, like the previous page's next: 42/name.")
     }
     return ListingTerms.Bound(number: number, key: [UInt8](text[(slash + 1)...]))
   }

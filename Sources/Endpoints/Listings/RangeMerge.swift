@@ -11,7 +11,8 @@ struct RangeMerge {
   private var last: [UInt8]?
   /// In numeric order, the keys of the page. One whose value changes between two slices may come twice.
   private var keys: Set<ArraySlice<UInt8>> = []
-  /// How often other nodes may still be asked for more. A page takes three round trips at most, including confirmations.
+  /// How often other nodes may still be asked for more. A page takes three round trips at most, including
+  /// confirmations.
   private var refills: Int
 
   /// Records that one turn merges.

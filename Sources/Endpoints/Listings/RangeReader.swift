@@ -31,7 +31,8 @@ final class RangeReader {
 
   /// Nanoseconds until a partition that was not served is routed again.
   private static var retryInterval: UInt64 { 10_000_000 }
-  /// Milliseconds that another node has for a page. It may have to build an index, and a dead one loses its link sooner.
+  /// Milliseconds that another node has for a page. It may have to build an index, and a dead one loses its link
+  /// sooner.
   private static var remoteTimeout: UInt32 { 120_000 }
 
   init(_ given: RangeQuery, isRelayed: Bool = false, firstElement: Int = 0, _ context: inout some TaskHost) {

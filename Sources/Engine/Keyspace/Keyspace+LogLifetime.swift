@@ -5,8 +5,8 @@ import Wire
 // Creates and deletes logs.
 //
 // Cursors tell the lives of a log apart by `LogSettings.base`, so a deleted log keeps a settings record at first. That
-// record expires if its partition has a *witness*: another log's permanent record with a base. In such a partition, new logs
-// take their base from the partition's offset, which is above all positions that were forgotten.
+// record expires if its partition has a *witness*: another log's permanent record with a base. In such a partition, new
+// logs take their base from the partition's offset, which is above all positions that were forgotten.
 extension Keyspace {
   /// Milliseconds for which the settings of a deleted log stay, so that its waiting readers find them.
   private static var deletedLogLifetime: UInt64 { 2000 }

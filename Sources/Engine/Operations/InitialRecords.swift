@@ -40,8 +40,8 @@ struct InitialRecords {
     }
   }
 
-  /// The records of a partition that are current or may be again, by offset. Some may have other keys. Nil if the log has to
-  /// be scanned.
+  /// The records of a partition that are current or may be again, by offset. Some may have other keys. Nil if the log
+  /// has to be scanned.
   func records(in id: PartitionID, _ store: inout Store) -> [RecordView]? {
     let partition: Int = Int(id.rawValue)
     guard wanted.contains(partition), store.uncommitted(id) <= Self.maximumRecords else { return nil }

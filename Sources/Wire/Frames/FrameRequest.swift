@@ -57,8 +57,8 @@
   /// Replaces the settings of a map with the JSON object in the value, or since 0.5.0 changes those in `{"patch":{…}}`.
   /// The key is ignored.
   case setMapSettings = 30
-  /// Deletes up to 10,000 keys of a map. The key is `/` and their prefix, or `*` for the whole map. The value is the `next` of
-  /// the previous result, which is JSON as in HTTP.
+  /// Deletes up to 10,000 keys of a map. The key is `/` and their prefix, or `*` for the whole map. The value is the
+  /// `next` of the previous result, which is JSON as in HTTP.
   case deleteKeys = 31
 
   /// Whether it is an increment, whose value is a number.

@@ -121,7 +121,8 @@ struct RangeSlice {
           (record, work) = (nil, work + Self.recordCost)
         }
       }
-      // A full page ends only before another record, so that the last one has no successor. Cursors cannot divide a tag.
+      // A full page ends only before another record, so that the last one has no successor. Cursors cannot divide a
+      // tag.
       if !previous.isEmpty, isSpent || isFull && record != nil,
         order != .hash || !previous.starts(with: name[..<order.prefixCount])
       {

@@ -122,7 +122,8 @@ extension UnsafeMutablePointer where Pointee == MessageLog {
     parent.pointee.children[Int(path & 3)] = log
   }
 
-  /// Removes a log from the tree of which this is the root, and returns the new root. Any leaf below can take its place.
+  /// Removes a log from the tree of which this is the root, and returns the new root. Any leaf below can take its
+  /// place.
   func removing(_ log: Self, depth: Int = 0) -> Self? {
     guard self == log else {
       let branch: Int = Int(log.pointee.hash >> (2 * depth) & 3)

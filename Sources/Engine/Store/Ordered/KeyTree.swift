@@ -122,7 +122,8 @@ final class KeyTree {
 
   // MARK: Writing
 
-  /// Adds a name to the tree of which this is the root, unless it is there. After an error, the tree can only be released.
+  /// Adds a name to the tree of which this is the root, unless it is there. After an error, the tree can only be
+  /// released.
   func insert(_ name: UnsafeRawBufferPointer, partition: Int, _ memory: inout some IndexMemory & ~Copyable)
     throws(StoreError)
   {
