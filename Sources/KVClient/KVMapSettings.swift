@@ -15,8 +15,9 @@ public struct KVMapSettings: Hashable, Sendable {
     case checked
   }
 
-  /// Switching to or from `cache` or `atomic` hides the keys that were written in another mode.
-  public var mode: Mode
+  /// Switching to or from `cache` or `atomic` hides the keys that were written in another mode. Unless it is set,
+  /// `configure` keeps these two modes.
+  public var mode: Mode { didSet { origin.namesMode = true } }
   /// The time to live of new keys that don't specify one; nil for none.
   public var ttl: Duration?
   /// The number of replicas that write concerns refer to; nil for all that the cluster keeps.
@@ -30,9 +31,20 @@ public struct KVMapSettings: Hashable, Sendable {
   /// Whether every write waits for the disk, as with ``KVConcern/synced``. Not for caches. Requires version 0.4.0.
   public var sync = false
 
+  fileprivate var origin: Origin
+
+  /// It has no effect on equality.
+  fileprivate struct Origin: Hashable {
+    var namesMode: Bool
+
+    static func == (a: Origin, b: Origin) -> Bool { true }
+    func hash(into hasher: inout Hasher) {}
+  }
+
   /// Creates settings.
-  public init(mode: Mode = .replicated, ttl: Duration? = nil, replicas: Int? = nil, history: Int = 0) {
-    self.mode = mode
+  public init(mode: Mode? = nil, ttl: Duration? = nil, replicas: Int? = nil, history: Int = 0) {
+    self.mode = mode ?? .replicated
+    origin = Origin(namesMode: mode != nil)
     self.ttl = ttl
     self.replicas = replicas
     self.history = history
@@ -105,7 +117,7 @@ struct SettingsDocument: Decodable {
   /// The reply to both operations.
   struct Response: Decodable { let settings: SettingsDocument }
 
-  let mode: String
+  let mode: String?
   let ttl: String
   let replicas: Int?
   let history: Int
@@ -116,7 +128,9 @@ struct SettingsDocument: Decodable {
   init(_ settings: KVMapSettings) {
     // Zero would mean that keys never expire.
     ttl = "\(settings.ttl.map { max(1, $0.milliseconds) } ?? 0)ms"
-    (mode, replicas, history) = (settings.mode.rawValue, settings.replicas, settings.history)
+    (mode, replicas, history) = (
+      settings.origin.namesMode ? settings.mode.rawValue : nil, settings.replicas, settings.history
+    )
     (evict, quota, sync) = (settings.evict, settings.quota, settings.sync)
   }
 
@@ -126,7 +140,8 @@ struct SettingsDocument: Decodable {
     let newer =
       (evict.map { #","evict":\#($0)"# } ?? "") + (quota.map { #","quota":\#($0)"# } ?? "")
       + (sync == true ? #","sync":true"# : "")
-    return Array(#"{"mode":"\#(mode)","ttl":"\#(ttl)","replicas":\#(replicas),"history":\#(history)\#(newer)}"#.utf8)
+    let mode: String = mode.map { #""mode":"\#($0)","# } ?? ""
+    return Array(#"{\#(mode)"ttl":"\#(ttl)","replicas":\#(replicas),"history":\#(history)\#(newer)}"#.utf8)
   }
 }
 
@@ -134,7 +149,7 @@ extension KVMapSettings {
   /// Nil if the mode is unknown or the time to live is invalid.
   init?(_ document: SettingsDocument) {
     let milliseconds = Text.parseDuration(Array(document.ttl.utf8), document.ttl.utf8.count)
-    guard let mode = Mode(rawValue: document.mode), let milliseconds else { return nil }
+    guard let mode = Mode(rawValue: document.mode ?? Mode.replicated.rawValue), let milliseconds else { return nil }
     self.init(
       mode: mode, ttl: milliseconds == 0 ? nil : .milliseconds(milliseconds), replicas: document.replicas,
       history: document.history)

@@ -54,12 +54,13 @@ struct MemoryMaps: Sendable {
   /// Executes `setMapSettings`.
   mutating func set(_ map: [UInt8], _ body: [UInt8]) -> ClientAnswer {
     guard let document = try? KVCoding.json(resolvingPatch(body, of: map), as: SettingsDocument.self),
-      let new = KVMapSettings(document),
+      var new = KVMapSettings(document),
       new.history >= 0
     else { return ClientAnswer(error: 400, "history must not be negative.") }
     guard (1...MemoryLimits.replicas).contains(new.replicas ?? 1) else {
       return ClientAnswer(error: 400, "replicas must be from 1 to \(MemoryLimits.replicas).")
     }
+    if document.mode == nil, isAtomic(map) || isCache(map) { new.mode = settings[map]!.mode }
     guard new.mode == .replicated || !map.isEmpty else {
       return ClientAnswer(error: 400, "The default map's mode cannot be changed. Use a named map.")
     }

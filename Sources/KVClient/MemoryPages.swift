@@ -95,7 +95,7 @@ extension MemoryData {
         error: 409, "Not applied: the in-memory node deletes the keys of a checked map only one by one.")
     }
     for key in found { store(Item(), key) }
-    if isWhole { _ = maps.set(map, SettingsDocument(KVMapSettings()).bytes) }
+    if isWhole { _ = maps.set(map, SettingsDocument(KVMapSettings(mode: .replicated)).bytes) }
     return ClientAnswer(status: 200, bytes: Array(#"{"deleted":\#(found.count),"next":null}"#.utf8))
   }
 

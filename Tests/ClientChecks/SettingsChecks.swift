@@ -30,7 +30,9 @@ extension Checks {
     await expectRefusal(400) { _ = try await kv.map("no name", of: Int.self).settings() }
     expect(try await accounts.settings() == settings)
 
-    try await accounts.configure(KVMapSettings(ttl: .milliseconds(20)))
+    try await accounts.configure(KVMapSettings(ttl: .seconds(60)))
+    expect(try await accounts["ann"] == 5)
+    try await accounts.configure(KVMapSettings(mode: .replicated, ttl: .milliseconds(20)))
     expect(try await accounts["before"] == 1)
     try await accounts.update("brief", to: 1)
     let deadline = ContinuousClock.now + .seconds(10)

@@ -16,6 +16,7 @@ extension Checks {
     try await listings(kv)
     try await batches(kv)
     try await mapSettings(kv)
+    try await ranges(kv)
     try await bulk(kv)
     try await bulkErrors(kv)
     try await firstCursor(kv)

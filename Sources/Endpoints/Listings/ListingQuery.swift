@@ -83,6 +83,9 @@ struct ListingQuery {
     var range: RangeQuery = RangeQuery(map: map)
     (range.prefix, range.limit, range.isCount, range.readLevel) = (prefix, limit, isCount, readLevel)
     range.showsValues = showsValues ?? (order == .number)
+    if hasOpaqueCursor(in: map), !range.showsValues {
+      range.bytes = min(range.bytes, Keyspace.pageBytes + limit * (40 + map.count))
+    }
     if order == .number {
       range.order = isDescending ? .descendingNumber : .ascendingNumber
     } else if !hasOpaqueCursor(in: map) {
