@@ -9,13 +9,13 @@ from ._errors import (
     UnavailableError, UnknownOutcomeError)
 from ._handlers import Request, Write
 from ._log import Message
-from ._types import Concern, Condition, Duration, Entry, Mode, Order, ReadLevel, Revision, Settings
+from ._types import Bound, Concern, Condition, Duration, Entry, Mode, Order, ReadLevel, Revision, Settings
 from ._watch import Change, Gap, Replica
 
 __all__ = [
-    "BYTES", "JSON", "TEXT", "AsyncClient", "AsyncLock", "AsyncLog", "AsyncMap", "Change", "Client", "ClosedError",
-    "Codec", "Concern", "Condition", "ConditionFailedError", "DecodeError", "Delete", "Duration", "Entry", "Gap", "Get",
-    "Increment", "KVError", "Lock", "LockLostError", "Log", "Map", "Message", "Mode", "Order", "PartialError",
-    "ReadLevel", "RefusedError", "Replica", "Request", "Revision", "Set", "Settings", "Stream", "UnavailableError",
-    "UnknownOutcomeError", "Write",
+    "BYTES", "JSON", "TEXT", "AsyncClient", "AsyncLock", "AsyncLog", "AsyncMap", "Bound", "Change", "Client",
+    "ClosedError", "Codec", "Concern", "Condition", "ConditionFailedError", "DecodeError", "Delete", "Duration",
+    "Entry", "Gap", "Get", "Increment", "KVError", "Lock", "LockLostError", "Log", "Map", "Message", "Mode", "Order",
+    "PartialError", "ReadLevel", "RefusedError", "Replica", "Request", "Revision", "Set", "Settings", "Stream",
+    "UnavailableError", "UnknownOutcomeError", "Write",
 ]

@@ -69,16 +69,21 @@ class LogOperations(Generic[V]):
         return int(json.loads(check(response).body)["position"])
 
     @iteration
-    def messages(self, start: int | Literal["now"] | None = None, *, follow: bool = True) -> Items[Message[V]]:
+    def messages(self, start: int | Literal["now"] | None = None, *, last: int | None = None, follow: bool = True
+                 ) -> Items[Message[V]]:
         """Iterates over the messages from position `start`, or from the oldest. "now" skips those that exist when the
-        iteration starts.
+        iteration starts. `last` starts that many messages before the end instead.
 
         It waits for new messages until the iterator or the client is closed. With `follow=False` it ends after the
         last one, and each page has the client's timeout.
         """
         core = self._core
         cursor: object = start or None
-        expected = start if isinstance(start, int) and start else None
+        if last is not None:
+            if start is not None or last < 0:
+                raise ValueError("last must not be negative, and cannot be combined with start.")
+            cursor = -last or "now"
+        expected = start if isinstance(start, int) and start > 0 else None
         has_gap = False
         # The first request does not wait: its cursor fixes what "now" is, and which log the position refers to.
         wait = ""

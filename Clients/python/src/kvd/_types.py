@@ -36,6 +36,8 @@ Concern = Literal["majority", "all", "synced"] | int
 ReadLevel = Literal["local", "committed", "linearizable"]
 Condition = Literal["absent", "present"] | Revision
 Order = Literal["hash", "key", "-key", "value", "-value"]
+# A position in a listing: a key, or a number and a key if the order is by value. The key need not exist.
+Bound = str | tuple[float, str]
 Mode = Literal["replicated", "cache", "atomic", "checked"]
 
 
