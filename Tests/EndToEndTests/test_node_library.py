@@ -16,7 +16,7 @@ from node import Node, free_port, own_cluster, until
 from python_client import background
 from quick_start import assert_prints, blocks
 
-FILES = ["keys", "faults", "streams", "sessions"]
+FILES = ["keys", "ranges", "faults", "streams", "sessions"]
 NODE_PATH = os.pathsep.join(filter(None, [os.environ.get("NODE_PATH"), "/usr/share/nodejs"]))
 
 

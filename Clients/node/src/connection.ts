@@ -3,7 +3,7 @@ import * as net from "node:net";
 import * as tls from "node:tls";
 import { describe, KVError, RefusedError, UnavailableError } from "./errors";
 import type { Address } from "./nodes";
-import { bytesOf, headBound, Operation, padded, recordChecksum, sizeBound, viewOf, Writer } from "./operation";
+import { bytesOf, Code, headBound, Operation, padded, recordChecksum, sizeBound, viewOf, Writer } from "./operation";
 import { readU64, Reply } from "./reply";
 import { digest, xxh3 } from "./xxh3";
 
@@ -12,9 +12,11 @@ const enum Kind { hello = 1, welcome, request, reply, ack, ping, pong, close }
 const HEAD = 24;
 const LONG_VALUE = 1;
 const MAGIC = "kvd1";
-/** The oldest protocol version that is supported, and the newest, which adds synced writes. */
+/** The oldest protocol version that is supported, the first with synced writes, and the first with `deleteKeys`. */
 const MIN_VERSION = 3;
-const VERSION = 4;
+const SYNC_VERSION = 4;
+const DELETION_VERSION = 5;
+const VERSION = DELETION_VERSION;
 /** Pages of changes are the longest frames, at about 16 MiB. */
 const MAX_FRAME = 64 << 20;
 /** Large values are written in chunks of this size, so that their progress shows. */
@@ -124,8 +126,11 @@ export class Connection {
 
   /** Returns an error if the node would not accept the operation. */
   check(operation: Operation): RefusedError | undefined {
-    if (this.version < VERSION && operation.conditions?.sync) {
+    if (this.version < SYNC_VERSION && operation.conditions?.sync) {
       return new RefusedError(400, "Synced writes require kvd 0.4.0 or later on all nodes.");
+    }
+    if (this.version < DELETION_VERSION && operation.code === Code.deleteKeys) {
+      return new RefusedError(405, "Deleting a prefix or a map requires kvd 0.5.0 or later on all nodes.");
     }
     return sizeBound(operation) <= this.safeSize ? undefined : this.checkExactly(operation);
   }

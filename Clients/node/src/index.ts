@@ -7,7 +7,7 @@ export {
   ConditionFailedError, DecodeError, KVError, PartialError, RefusedError, UnavailableError, UnknownOutcomeError,
 } from "./errors";
 export type { CheckedWrite, HandleOptions, Handler, Request, SendOptions } from "./handlers";
-export type { Item, ListOptions } from "./listing";
+export type { Bound, Item, ListOptions, RangeOptions } from "./listing";
 export type { Lock, LockOptions } from "./lock";
 export type { KVLog, Message, MessageOptions, Retention } from "./log";
 export type { Entry, GetOptions, KVMap, MapSettings, PatchStep } from "./map";

@@ -18,6 +18,8 @@ export interface Message<T> {
 export interface MessageOptions extends IterationOptions {
   /** The first position, or `"now"` for the messages after the loop has started. The default is the oldest message. */
   from?: number | "now";
+  /** Starts this many messages before the end. It cannot be combined with `from`. */
+  last?: number;
 }
 
 /** The oldest messages are dropped when any limit is reached. */
@@ -65,8 +67,8 @@ export class KVLog<T> {
   }
 
   private async *follow(options: MessageOptions): AsyncGenerator<Message<T>, void> {
-    const { from = 0, signal } = options;
-    let next = from === "now" ? Infinity : checkInteger(from, "from", 0, Number.MAX_SAFE_INTEGER);
+    const { signal } = options;
+    let next = await this.startPosition(options);
     let previous: Messages | undefined;
     let last: StoredMessage | undefined;
     let followsGap = false;
@@ -95,6 +97,21 @@ export class KVLog<T> {
         followsGap = false;
       }
     }
+  }
+
+  /** Returns 0 for the oldest message, and Infinity for the next one that is appended. */
+  private async startPosition({ from, last, signal }: MessageOptions): Promise<number> {
+    if (last === undefined) {
+      if (from === undefined) return 0;
+      return from === "now" ? Infinity : checkInteger(from, "from", 0, Number.MAX_SAFE_INTEGER);
+    }
+    if (from !== undefined) throw new TypeError("from and last cannot be combined.");
+    checkInteger(last, "last", 0, Number.MAX_SAFE_INTEGER);
+    while (!this.dispatcher.isClosed) {
+      const page = await this.read(Infinity, 1, 0, signal);
+      if (page) return Math.max(page.first, page.last + 1 - last);
+    }
+    return Infinity;
   }
 
   /** Returns undefined if no node was available. */

@@ -1,11 +1,12 @@
 import { BatchResult, BatchStep, executeBatch, incrementOperation, sumOf } from "./batch";
 import { bytes, Codec, decode, json, text } from "./codecs";
+import { deleteKeys } from "./deletion";
 import type { Decoder, Dispatcher, Results } from "./dispatcher";
 import { PartialError } from "./errors";
 import { CheckedWrite, HandleOptions, Handler, send, SendOptions, serveChecks, serveRequests } from "./handlers";
-import { Item, listItems, listRecords, ListOptions } from "./listing";
+import { countKeys, Item, listItems, listRecords, ListOptions, RangeOptions } from "./listing";
 import { acquire, Lock, LockOptions } from "./lock";
-import { CALL_OPTIONS, checkInteger, checkOptions, Code, EMPTY, encodeBounds, Operation } from "./operation";
+import { CALL_OPTIONS, checkInteger, checkOptions, checkText, Code, EMPTY, encodeBounds, Operation } from "./operation";
 import type {
   CallOptions, ConditionalOptions, IncrementOptions, ReadOptions, Revision, SetOptions, WriteOptions,
 } from "./options";
@@ -187,6 +188,25 @@ export class KVMap<T> {
   /** Lists the keys with their values. */
   items(options: ListOptions = {}): AsyncGenerator<Item<T>, void> {
     return listItems(this, options);
+  }
+
+  /** Returns the number of keys in a range. With `before`, that is the zero-based rank of a key. */
+  count(options: RangeOptions = {}): Promise<number> {
+    return countKeys(this, options);
+  }
+
+  /**
+   * Deletes the keys with a prefix, and returns their number. `timeout` applies to each 10,000 keys. It is not atomic:
+   * after any error some keys may be gone, and the call can be repeated.
+   */
+  async deletePrefix(prefix: string, options?: WriteOptions): Promise<number> {
+    if (prefix === "") throw new TypeError("The prefix must not be empty. To delete the whole map, use deleteMap.");
+    return deleteKeys(this, `/${checkText(prefix, "prefix")}`, options);
+  }
+
+  /** Like `deletePrefix`, but deletes all keys and the map's settings. It requires the role `admin`. */
+  deleteMap(options?: WriteOptions): Promise<number> {
+    return deleteKeys(this, "*", options);
   }
 
   /** Yields the existing values, then `synced`, and then every change. It resumes by itself after failures. */

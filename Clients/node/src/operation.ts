@@ -12,7 +12,7 @@ export const enum Code {
   get = 1, put, delete, increment, append, getAt, setAt, deleteAt, merge, patch,
   appendMessage = 13, readMessages, configureLog, readChanges, batch, list, touch, ring,
   send = 23, takeJob, finishJob,
-  settings = 29, configure,
+  settings = 29, configure, deleteKeys,
 }
 
 /** Long polls and requests for workers may wait for long, so they have limits of their own. */
@@ -26,6 +26,7 @@ const enum Flag {
 const WRITES = [
   Code.put, Code.delete, Code.increment, Code.append, Code.setAt, Code.deleteAt, Code.merge, Code.patch,
   Code.appendMessage, Code.configureLog, Code.batch, Code.touch, Code.send, Code.finishJob, Code.configure,
+  Code.deleteKeys,
 ].reduce((set, code) => set | (1 << code), 0);
 
 export const CALL_OPTIONS = ["timeout", "signal"];
@@ -109,9 +110,11 @@ export class Operation {
     return this.conditions?.wait === undefined ? Traffic.ordinary : Traffic.poll;
   }
 
-  /** Makes retries safe. Touches and settings need no key, since repeating them does no harm. */
+  /** Makes retries safe. Touches, settings and deletions of ranges need no key, since they can be repeated. */
   assignIdempotencyKey(): void {
-    if (this.isWrite && this.code !== Code.touch && this.code !== Code.configure) this.sequence = ++lastSequence;
+    const { code } = this;
+    if (!this.isWrite || code === Code.touch || code === Code.configure || code === Code.deleteKeys) return;
+    this.sequence = ++lastSequence;
   }
 
   with(conditions: Conditions): this {
