@@ -516,11 +516,13 @@ paths:
     get:
       operationId: listKeys
       tags: [maps]
-      summary: List one page of the map's keys, with the map's settings
+      summary: List one page of the map's keys, or count them, with the map's settings
       description: |
-        Keys are in hash order, unless `order` is set or all keys are in one partition, in which case they are sorted. A
-        key that exists throughout a listing is returned exactly once. The work per page is bounded, so a page may be
-        short or empty and still have a `next`; the listing ends with `next: null`.
+        The order is unspecified unless `order`, `before` or `count` is set, or the map is atomic. A key that exists
+        throughout a listing is returned exactly once. The work per page is bounded, so a page may be short or empty
+        and still have a `next`; the listing ends with `next: null`. Prefixes, sorted listings and counts use an index,
+        which the first such request builds. `before`, `count` and `read` require 0.5.0 on all nodes. Until then,
+        sorting a large map is refused with 413.
       parameters:
         - name: prefix
           in: query
@@ -531,8 +533,29 @@ paths:
           in: query
           description: |
             The `next` of the previous page. If `order` is `key` or `-key`, any string: the page starts after it.
+            If it is `value` or `-value`, a number and a key, such as `42/name`.
           schema:
             type: string
+        - name: before
+          in: query
+          description: |
+            The exclusive end, in the direction of the listing: a key, or `42/name` in order of value. `order` then
+            defaults to `key`, and must not be `hash`.
+          schema:
+            type: string
+        - name: count
+          in: query
+          description: |
+            Count the keys instead of listing them; `limit` is ignored. With `before`, the count is a zero-based rank.
+            `order` defaults to `key`, and must not be `hash`.
+          schema:
+            type: boolean
+        - name: read
+          in: query
+          description: With `committed` or `linearizable`, the listing misses no write confirmed before it began.
+          schema:
+            type: string
+            enum: [local, committed, linearizable]
         - name: values
           in: query
           description: Whether to include each value and ETag. By default, only if `order` is `value` or `-value`.
@@ -542,7 +565,7 @@ paths:
           in: query
           description: |
             Sorts by key or by numeric value; `-` means descending. Sorting by value omits non-numeric values. `hash`
-            doesn't sort, and works for maps of any size; it is the default except for atomic maps.
+            doesn't sort, and neither builds nor uses an index.
           schema:
             type: string
             enum: [key, '-key', value, '-value', hash]
@@ -598,6 +621,10 @@ paths:
                                 type: string
                     next:
                       type: [string, 'null']
+                    count:
+                      description: With `count=true`, the number of keys. `keys` is then empty.
+                      type: integer
+                      minimum: 0
                     settings:
                       $ref: '#/components/schemas/MapSettingsShown'
         '400':
@@ -645,6 +672,72 @@ paths:
           $ref: '#/components/responses/Conflict'
         '413':
           $ref: '#/components/responses/ContentTooLarge'
+        '429':
+          $ref: '#/components/responses/TooManyWaiting'
+        '503':
+          $ref: '#/components/responses/Unavailable'
+        '504':
+          $ref: '#/components/responses/Unknown'
+        '507':
+          $ref: '#/components/responses/Full'
+    delete:
+      operationId: deleteKeys
+      tags: [maps]
+      summary: Delete the keys with a prefix, or the whole map
+      description: |
+        With `prefix`, deletes those keys, and requires the role `write`. **Without `prefix`, deletes the keys of all
+        modes and the map's settings**, and requires the role `admin`. An empty prefix, a body or an unknown parameter
+        is refused with 400. The deletion is not atomic, and is safe to repeat. If the cluster becomes unavailable
+        after some keys were deleted, the status is 504. It requires 0.5.0 on all nodes; older nodes respond with 405.
+      parameters:
+        - name: prefix
+          in: query
+          description: Only keys with this prefix, which must be shorter than `limits.key` bytes.
+          schema:
+            type: string
+            minLength: 1
+        - name: limit
+          in: query
+          description: The maximum number of keys to delete in this request; all if omitted.
+          schema:
+            type: integer
+            format: int64
+            minimum: 1
+            maximum: 9223372036854775807
+        - name: after
+          in: query
+          description: The `next` of the previous response.
+          schema:
+            type: string
+        - $ref: '#/components/parameters/w'
+        - $ref: '#/components/parameters/sync'
+      responses:
+        '200':
+          description: The keys were deleted.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [deleted, next]
+                additionalProperties: false
+                properties:
+                  deleted:
+                    description: The number of keys that this request deleted.
+                    type: integer
+                    minimum: 0
+                  next:
+                    description: The `after` with which to continue. Null when done, and always without `limit`.
+                    type: [string, 'null']
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/Unauthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+        '409':
+          $ref: '#/components/responses/Conflict'
+        '414':
+          $ref: '#/components/responses/KeyTooLong'
         '429':
           $ref: '#/components/responses/TooManyWaiting'
         '503':
@@ -883,10 +976,12 @@ paths:
       parameters:
         - name: from
           in: query
-          description: The first position, the `cursor` of the previous page, or `now` for new messages only.
+          description: |
+            The first position, the `cursor` of the previous page, or `now` for new messages only. A negative number
+            counts from the end: `-50` starts with the last 50 messages.
           schema:
             type: string
-            pattern: '^([0-9]{1,18}(-[0-9]{1,9}-[0-9]{1,18})?|now)$'
+            pattern: '^([0-9]{1,18}(-[0-9]{1,9}-[0-9]{1,18})?|-[0-9]{1,18}|now)$'
         - name: ids
           in: query
           description: With `cursor`, pages include a `cursor`, and streamed messages have cursors as their ids.
@@ -1267,10 +1362,10 @@ paths:
       parameters:
         - name: from
           in: query
-          description: The first position, or `now` for new messages only.
+          description: The first position, a count from the end such as `-50`, or `now` for new messages only.
           schema:
             type: string
-            pattern: '^([0-9]{1,18}|now)$'
+            pattern: '^(-?[0-9]{1,18}|now)$'
         - name: limit
           in: query
           description: The maximum number of messages.
@@ -2605,6 +2700,10 @@ components:
           description: The size of the map's records, not counting replicas. It needs 0.4.0 on all nodes.
           type: integer
           minimum: 0
+        index_bytes:
+          description: The size of the map's indexes, summed over all nodes. Omitted if the map has none.
+          type: integer
+          minimum: 1
         evictions:
           description: Keys that the running nodes have evicted from the map.
           type: integer

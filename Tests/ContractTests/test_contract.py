@@ -43,7 +43,8 @@ BEYOND_GRAMMAR = (
     "answer requires", "handle can only", "A job that fails", "Nothing was written", "The body contains no",
     "op=incr and op=touch take no body", "The lines are in UTF-16", "If-Match and If-None-Match apply only",
     "w and meta.concern differ", "The query and the body", "data and keep can't be combined", "lost must list",
-    "op=touch requires", "A map in mode cache does not support sync")
+    "op=touch requires", "A map in mode cache does not support sync", "after and before must be",
+    "count and before cannot")
 # What is stored before the tests, so that generated requests meet values of all kinds.
 STORED = {
     "object": (b'{"a":{"b":[1,2,{"c":null}]},"":0,"~":"\\u00fc"}', "application/json"),
@@ -132,6 +133,12 @@ def shorten_waits(case):
     return False
 
 
+def spare_stored_values(case):
+    """Redirects deletions from the default map, which has the values that other requests need."""
+    if (case.method.upper(), case.path) == ("DELETE", "/v1/maps/{map}") and case.path_parameters["map"] == "default":
+        case.path_parameters["map"] = "disposable"
+
+
 def has_lenient_value(value):
     if isinstance(value, dict | list):
         return value == [] or any(map(has_lenient_value, value.values() if isinstance(value, dict) else value))
@@ -164,6 +171,7 @@ def beyond_grammar(case, response):
     suppress_health_check=list(HealthCheck))
 def test_answers_are_as_documented(case, shared_node, session):
     shorten_waits(case)
+    spare_stored_values(case)
     response = case.call(base_url=shared_node.url, session=session, timeout=20)
     if response.status_code >= 400:
         expect_problem(response)

@@ -89,6 +89,19 @@ def use_maps(api, models):
     assert api("list_keys", 200, "users", values=True).parsed.keys[0].value == '{"a":1,"b":2}'
 
 
+def use_ranges(api, models):
+    for score, key in enumerate(["a1", "a2", "a3", "b"]):
+        api("put_map_key", 201, "scores", key, body=api.file(b"%d" % score))
+    assert api("list_keys", 200, "scores", before="a3", read=models.ListKeysRead.COMMITTED).parsed.keys == ["a1", "a2"]
+    assert api("list_keys", 200, "scores", count=True, prefix="a").parsed.count == 3
+    assert api("list_maps", 200, prefix="scores").parsed.maps[0].index_bytes > 0
+    api("delete_keys", 400, "scores", prefix="")
+    first = api("delete_keys", 200, "scores", prefix="a", limit=2).parsed
+    rest = api("delete_keys", 200, "scores", prefix="a", after=first.next_).parsed
+    assert (first.deleted, rest.deleted, rest.next_) == (2, 1, None)
+    assert api("delete_keys", 200, "scores").parsed.deleted == 1
+
+
 def use_handlers(api, models, node):
     def send():
         return node.call("POST", "/v1/maps/jobs/k?send=add", b"2", {"Authorization": f"Bearer {TOKEN}"})
@@ -122,6 +135,7 @@ def use_logs(api, models):
     assert api("append_to_log", 201, "events", body=api.file(b"a\nb"), split=models.AppendToLogSplit.LINES
                ).parsed.last == 3
     assert [message.value for message in api("read_log", 200, "events").parsed.messages] == ["/w==", "a", "b"]
+    assert [message.value for message in api("read_log", 200, "events", from_="-1").parsed.messages] == ["b"]
     assert api("get_log_message", 200, "events", 1).parsed.payload.read() == b"\xff"
     api("put_log_settings", 200, "events", body=models.PutLogSettingsBody.from_dict({"keep": {"messages": 9}}))
     assert api("list_logs", 200).parsed.logs[0].keep.messages == 9
@@ -156,6 +170,7 @@ def test_every_operation_works_with_a_token(package, start, tmp_path):
         use_keys(api, package.models, "key", "a/b ü")
         use_keys(api, package.models, "map_key", "users", "a/b ü")
         use_maps(api, package.models)
+        use_ranges(api, package.models)
         use_handlers(api, package.models, node)
         use_watch(api)
         use_logs(api, package.models)
