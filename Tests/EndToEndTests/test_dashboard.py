@@ -178,7 +178,7 @@ class TestKeys:
         for number in range(150):
             put(lone, "many", f"{'ab'[number % 2]}{number}", "")
         find(page, "many")
-        until(lambda: page.text("#list-status") == "First 100 keys", "a page", 20)
+        until(lambda: page.text("#list-status") == "First 100 of 150 keys", "a page", 20)
         assert texts(page, "#list .key") == sorted(f"{'ab'[number % 2]}{number}" for number in range(150))[:100]
         page.click("#more")
         until(lambda: page.text("#list-status") == "150 keys", "all keys", 20)
@@ -221,19 +221,40 @@ class TestKeys:
         page.click(".editor .main")
         until(lambda: lone.call("GET", "/v1/maps/fresh/a%20b%2Fc").body == "höher".encode(), "it is stored", 20)
 
-    def test_a_map_that_is_too_large_to_sort_is_called_an_arbitrary_part(self, page):
+    def test_a_large_map_is_sorted_counted_and_deleted_by_prefix(self, page):
         node = Node("--cores", "1", limits={"listingSlots": 512})
         try:
             for start in range(0, 30_000, 10_000):
                 puts = [{"op": "put", "key": f"k{number}", "value": ""} for number in range(start, start + 10_000)]
                 assert node.call("POST", "/v1/batch", json.dumps(puts)).status == 200
             page.open(node.url + "/#keys")
-            until(lambda: page.text("#list-status").endswith("an arbitrary part: the map is too large to sort"),
-                  "the page says so", 20)
-            assert len(texts(page, "#list .key")) >= 100
+            until(lambda: page.text("#list-status") == "First 100 of 30,000 keys", "the count", 20)
+            assert texts(page, "#list .key") == sorted(f"k{number}" for number in range(30_000))[:100]
+            until(lambda: re.search(r"Index on all nodes\s*\d", texts(page, "#map-facts")[0]), "the index's size", 20)
+            find(page, "default", "k1")
+            until(lambda: page.text("#list-status") == "First 100 of 11,111 keys", "the count of the prefix", 20)
+            page.click("#delete-prefix")
+            page.click(".prefix-deletion .danger")
+            until(lambda: page.text("#entry") == "Deleted 11,111 keys.", "all pages are deleted", 20)
         finally:
             page.open("about:blank")
             node.stop()
+
+    def test_only_a_listed_and_confirmed_prefix_is_deleted(self, page, lone):
+        paths = [put(lone, "pruned", key, "") for key in ("a&#+1", "a&#+2", "ab")]
+        find(page, "pruned")
+        until(lambda: page.text("#list-status") == "3 keys", "all keys", 20)
+        assert page.run("return document.querySelector('#delete-prefix').hidden")
+        find(page, "pruned", "a&#+")
+        page.click("#delete-prefix")
+        page.click(".prefix-deletion button:not(.danger)")
+        assert [lone.call("GET", path).status for path in paths] == [200, 200, 200]
+        page.type("#prefix", "a")
+        page.click("#delete-prefix")
+        assert page.text(".prefix-deletion strong") == "a&#+"
+        page.click(".prefix-deletion .danger")
+        until(lambda: page.text("#list-status") == "No keys", "the list is reloaded", 20)
+        assert [lone.call("GET", path).status for path in paths] == [404, 404, 200]
 
     def test_maps_are_offered_with_their_settings(self, page, lone):
         assert lone.call("PUT", "/v1/maps/offered", '{"ttl":"2h","mode":"atomic"}').status == 200

@@ -55,7 +55,7 @@ function showChoices(list, entries, chosen, describe) {
   });
 }
 
-function showMapFacts({ keys, settings, bytes: size, evictions }) {
+function showMapFacts({ keys, settings, bytes: size, evictions, index_bytes: indexSize }) {
   showFacts(byId('map-facts'), !settings ? [] : [
     ['Keys', keys === undefined ? '–' : count(keys)],
     ['Mode', settings.mode],
@@ -64,6 +64,7 @@ function showMapFacts({ keys, settings, bytes: size, evictions }) {
     ['History', settings.history ? bytes(settings.history, true) : 'none'],
     ['Synced writes', settings.sync ? 'on' : 'off'],
     ['Memory', size === undefined ? '–' : bytes(size, true)],
+    ['Index on all nodes', indexSize ? bytes(indexSize, true) : '–'],
     ['Quota', settings.quota ? bytes(settings.quota, true) : 'none'],
     ['Eviction', { true: 'on', false: 'off' }[settings.evict] || 'cluster default'],
     ['Evicted keys', evictions === undefined ? '–' : count(evictions)],

@@ -301,11 +301,14 @@ function showNotice(text) {
 function showGone(current) {
   opened = null;
   entry.replaceChildren(entryTitle(current), make('p', { class: 'empty', role: 'status' }, 'Deleted.'));
-  if (!watched && listing.map === current.map && listing.keys.delete(current.key)) showList();
+  if (watched || listing.map !== current.map) return;
+  if (listing.keys.delete(current.key)) showList();
+  countKeys(listing);
 }
 
 function addToList({ map, key }) {
   if (watched || listing.map !== map || !key.startsWith(listing.prefix) || listing.keys.has(key)) return;
+  countKeys(listing);
   // A key beyond the sorted part appears with a later page.
   if (!listing.unsorted && listing.next !== null && compareKeys(key, listing.next) > 0) return;
   listing.keys.add(key);

@@ -3,13 +3,16 @@
 const find = { map: byId('map'), prefix: byId('prefix'), list: byId('list'), more: byId('more') };
 /**
  * What the list shows. `next` is where the listing continues, null at its end. `unsorted` is why the keys are in hash
- * order, if they are.
+ * order, if they are. `total` is the number of keys with the prefix, or null if it is unknown.
  */
 let listing = newListing(null, '');
 
 function newListing(map, prefix) {
-  return { map, prefix, keys: new Set(), next: null, unsorted: '', settings: null };
+  return { map, prefix, keys: new Set(), next: null, unsorted: '', settings: null, total: null };
 }
+
+/** It always has `prefix`, so a DELETE of this path cannot delete the whole map. */
+const prefixPath = ({ map, prefix }) => `v1/maps/${encodeURIComponent(map)}?prefix=${encodeURIComponent(prefix)}`;
 
 const keysPerPage = 100;
 /** A page of a listing may be empty and yet not the last: so many are read until the user must ask for more. */
@@ -28,6 +31,7 @@ byId('find').addEventListener('submit', (event) => {
   submitFind();
 });
 find.more.addEventListener('click', () => readOn(listing));
+byId('delete-prefix').addEventListener('click', () => confirmPrefixDeletion(listing));
 byId('new').addEventListener('click', () => {
   pushRoute('keys', { ...formParameters(), watch: route().parameters.watch });
   showRoute();
@@ -44,6 +48,7 @@ function showKeys({ map, prefix = '', key, watch }, reload) {
     listing = newListing(map, prefix);
     find.list.replaceChildren();
     find.more.hidden = true;
+    byId('delete-prefix').hidden = true;
     if (watch) startWatching(map, prefix);
     else readOn(listing);
   }
@@ -71,6 +76,7 @@ async function readOn(current) {
     }
     showList();
     showCatalog();
+    countKeys(current);
   } catch (error) {
     if (current !== listing) return;
     // A token that is limited to other maps cannot open the default map, which the user has not asked for.
@@ -79,13 +85,12 @@ async function readOn(current) {
   }
 }
 
-/** Reads the next page in key order. If the cluster can't sort the map, the listing restarts in hash order. */
+/** Reads the next page in key order. If nodes before 0.5.0 can't sort the map, the listing restarts in hash order. */
 async function readPage(current) {
   const query = `limit=${keysPerPage}&order=${current.unsorted ? 'hash' : 'key'}`;
   const after = current.next === null ? '' : `&after=${encodeURIComponent(current.next)}`;
-  const path = `v1/maps/${encodeURIComponent(current.map)}?${query}&prefix=${encodeURIComponent(current.prefix)}`;
   try {
-    return await askJSON(path + after);
+    return await askJSON(`${prefixPath(current)}&${query}${after}`);
   } catch (error) {
     const isTooOld = error.status === 503 && error.message.includes('requires version');
     if (current.unsorted || !(error.status === 413 || isTooOld)) throw error;
@@ -95,6 +100,56 @@ async function readPage(current) {
     return readPage(current);
   }
 }
+
+/** Updates the total of an incomplete list. Nodes before 0.5.0 cannot count. */
+async function countKeys(current) {
+  if (current.next === null || current.unsorted) return;
+  const page = await askJSON(`${prefixPath(current)}&count=true`).catch(() => null);
+  current.total = page?.count ?? null;
+  if (current === listing) showListStatus();
+}
+
+/** Asks before deleting the prefix of the list, which may differ from the text in the form. */
+function confirmPrefixDeletion(current) {
+  history.replaceState(null, '', fragment('keys', { ...route().parameters, key: '' }));
+  closeKey();
+  const panel = make('div', { class: 'prefix-deletion' });
+  const click = () => deletePrefix(current, panel);
+  const keep = make('button', { type: 'button', click: () => {
+    closeKey();
+    byId('delete-prefix').focus();
+  } }, 'Keep');
+  panel.append(
+    make('p', { role: 'alert' }, `Delete all keys of the map ${current.map} that start with `,
+      make('strong', {}, ...visible(current.prefix)), ', including any that are not shown?'),
+    make('span', { class: 'deletion' },
+      make('button', { type: 'button', class: 'danger', click }, 'Delete permanently'), keep));
+  entry.replaceChildren(panel);
+  keep.focus();
+}
+
+async function deletePrefix(current, panel) {
+  const status = make('p', { role: 'status' }, 'Deleting…');
+  panel.replaceChildren(status);
+  let [deleted, after] = [0, ''];
+  try {
+    do {
+      const response = await ask(`${prefixPath(current)}&limit=10000${after}`, { method: 'DELETE', seconds: 60 });
+      const result = await response.json();
+      deleted += result.deleted;
+      after = result.next === null ? '' : `&after=${encodeURIComponent(result.next)}`;
+      say(status, `Deleted ${keyCount(deleted)}${after ? ' so far…' : '.'}`);
+    } while (after);
+  } catch (error) {
+    panel.replaceChildren(make('p', { class: 'problem', role: 'alert' },
+      deleted > 0 ? `Deleted at least ${keyCount(deleted)}. ` : '', error.message));
+  }
+  if (current !== listing) return;
+  listing = newListing(current.map, current.prefix);
+  readOn(listing);
+}
+
+const keyCount = (number) => `${count(number)} ${number === 1 ? 'key' : 'keys'}`;
 
 /** The server's order: by UTF-8 bytes. JavaScript's own compares UTF-16. */
 function compareKeys(one, other) {
@@ -109,9 +164,16 @@ function showList() {
   const shown = unsorted && isPart ? [...keys] : [...keys].sort(compareKeys);
   find.list.replaceChildren(...shown.map((key) => make('li', {}, keyButton(map, key))));
   find.more.hidden = !isPart;
-  const number = `${count(keys.size)} ${keys.size === 1 ? 'key' : 'keys'}`;
-  const part = unsorted ? `${number}, an arbitrary part: ${unsorted}` : `First ${number}`;
-  say(byId('list-status'), isPart ? part : keys.size === 0 ? 'No keys' : number);
+  byId('delete-prefix').hidden = listing.prefix === '' || keys.size === 0;
+  showListStatus();
+}
+
+function showListStatus() {
+  const { keys, next, unsorted, total } = listing;
+  const number = keyCount(keys.size);
+  const first = total > keys.size ? `First ${count(keys.size)} of ${keyCount(total)}` : `First ${number}`;
+  const part = unsorted ? `${number}, an arbitrary part: ${unsorted}` : first;
+  say(byId('list-status'), next !== null ? part : keys.size === 0 ? 'No keys' : number);
 }
 
 /** A button that shows a key's value. */
