@@ -11,7 +11,7 @@ struct KeyDeletion {
   let prefix: String?
   var syncs: Bool = false
 
-  /// Adds the deleted keys to `count`. Returns the node's response if it has refused the first step.
+  /// Adds the deleted keys to `count`. Returns the node's response if it cannot begin, as before 0.5.0.
   func run(count: inout Int) throws -> HTTPResponse? {
     let path: String =
       try mapPath(map) + "?limit=10000" + (prefix.map { "&prefix=" + URLText.encode($0, inQuery: true) } ?? "")
@@ -20,10 +20,11 @@ struct KeyDeletion {
     var next: String? = ""
     while let cursor: String = next {
       let target: Target = try node.target((path + "&after=" + URLText.encode(cursor, inQuery: true)).addingSync(syncs))
-      let response: HTTPResponse =
-        try cursor.isEmpty
-        ? target.request("DELETE") : Retry.untilAnswered(wasReached: true) { try target.request("DELETE") }
-      if cursor.isEmpty, response.status != 200 { return response }
+      var response: HTTPResponse! = try cursor.isEmpty ? target.request("DELETE") : nil
+      if let response, [405, 503].contains(response.status) { return response }
+      if response?.status ?? 504 == 504 {
+        response = try Retry.untilAnswered(wasReached: true) { try target.request("DELETE") }
+      }
       next = try response.readJSON(from: node.authority) { result in
         count += Int(result["deleted"]?.integer ?? 0)
         return result["next"]?.plainText

@@ -99,7 +99,9 @@ struct CoreListTests {
     node.checkAtRest()
   }
 
-  @Test("a listing that comes to a partition without an owner is refused", arguments: ["default", "c"], [0, 1, 5])
+  @Test(
+    "a listing that comes to a partition without an owner waits, and is refused", arguments: ["default", "c"],
+    [0, 1, 5])
   func withoutOwner(map: String, partition: Int) {
     let cluster = TestCluster(2)
     cluster.settle()
@@ -107,7 +109,10 @@ struct CoreListTests {
     cluster.own(partition, nil)
     cluster.publish()
     for node in 0..<2 {
-      let answers = send(cluster, node, "GET", "/v1/maps/\(map)")
+      let client = cluster.nodes[node].connect()
+      client.send(request("GET", "/v1/maps/\(map)"))
+      cluster.advance(cluster.nodes[node].limits.writeTimeout + 200)
+      let answers = client.takeAnswers()
       #expect(answers.map(\.status) == [503])
       #expect(answers.first?["retry-after"] == "1")
     }

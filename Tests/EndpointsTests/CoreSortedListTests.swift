@@ -124,7 +124,7 @@ struct CoreSortedListTests {
     node.checkAtRest()
   }
 
-  @Test("a map that is too large to be sorted is refused at once")
+  @Test("the limit on visited slots does not apply to sorted listings")
   func tooLarge() {
     var limits = TestNode.limits
     limits.listingSlots = 512
@@ -135,11 +135,11 @@ struct CoreSortedListTests {
     node.settle()
     #expect(node.ask("GET", "/v1/maps/small?order=-value&limit=1").status == 200)
     let answer = node.ask("GET", "/v1/maps/large?order=-value&limit=1")
-    #expect(answer.status == 413 && answer.text.contains("too many keys to sort"))
+    #expect(next(answer) == #""1/k7000""#)
     node.checkAtRest()
   }
 
-  @Test("an atomic map that is too large to be sorted can be listed in hash order")
+  @Test("a large atomic map can be listed in hash order")
   func hashOrder() {
     var limits = TestNode.limits
     limits.listingSlots = 512
@@ -148,7 +148,6 @@ struct CoreSortedListTests {
     let client = node.connect()
     for n in 0..<13_000 { client.send(request("PUT", "/v1/maps/bank/k\(n)", body: "1")) }
     node.settle()
-    #expect(node.ask("GET", "/v1/maps/bank").status == 413)
     var (keys, after) = (Set<Substring>(), "")
     for _ in 0..<200 where after != "null" {
       let page = list(node.ask("GET", "/v1/maps/bank?order=hash&after=\(after)")).split(separator: "|")

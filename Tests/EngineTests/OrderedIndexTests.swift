@@ -98,7 +98,9 @@ struct OrderedIndexTests {
       }
       for id in ids {
         switch random.below(200) {
-        case 0: harness.store.reset(id)
+        case 0:
+          harness.store.reset(id)
+          harness.store.setTombstoneFloor(Offset(1), of: id)
         case ..<40: _ = harness.store.truncate(id, behind: Offset(harness.store.committedOffset(of: id))) { _ in }
         default: harness.store.commit(id, upTo: harness.store.nextOffset(of: id).previous)
         }

@@ -176,7 +176,7 @@ struct SurplusCopyTests {
     scene.cluster.nodes[2].settle()
     routes[scene.partition].isReadable = false
     scene.cluster.nodes[2].holdsMail = false
-    scene.cluster.advance(5)
+    scene.cluster.advance(50)
     #expect(client.takeAnswers().map { $0.text.contains("\"\(scene.key)\"") } == [true])
   }
 

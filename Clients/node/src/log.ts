@@ -121,7 +121,8 @@ export class KVLog<T> {
     last: StoredMessage | undefined,
     signal: AbortSignal | undefined,
   ): Promise<boolean | undefined> {
-    if (page.base !== previous.base || page.last < (last?.position ?? 0)) return true;
+    // An empty log may get its base only with the first message.
+    if ((previous.last > 0 && page.base !== previous.base) || page.last < (last?.position ?? 0)) return true;
     const isNewCluster = page.cluster !== previous.cluster;
     if (!last) return isNewCluster;
     if (!isNewCluster && (page.messages[0] ?? last).epoch === last.epoch) return false;

@@ -18,6 +18,8 @@ struct DeletionRequest {
   init(_ name: UnsafeRawBufferPointer, _ http: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
     map = name.equals("default") ? [] : Array(name)
     guard http.body.isEmpty else { throw Problem(.invalid, "DELETE takes no body. Give the prefix in the query.") }
+    // The query of a script may be an unset variable.
+    guard !http.head.pointee.hasQuery || http.head.pointee.query.count > 0 else { throw .emptyPrefix }
     var template: Operation = Operation(kind: .delete, key: KeyRef(name))
     try context.readQuery(http.head, http.bytes) { (context, word, value) throws(Problem) in
       if word.equals("prefix") {

@@ -28,6 +28,7 @@ final class DeletionTask: RangeClient {
   /// The deletions that one task has in flight, and the tasks of one core.
   private static var window: Int { 128 }
   private static var maximumTasks: Int { 128 }
+  private static var pollInterval: UInt64 { 2_000_000 }
 
   init(_ request: DeletionRequest, _ context: inout some TaskHost) throws(Problem) {
     guard context.cluster.permits(.rangeQueries) else { throw .needs(.rangeQueries) }
@@ -57,6 +58,11 @@ final class DeletionTask: RangeClient {
   func resume(_ context: inout some TaskHost) {
     if let reader { return handle(reader.resume(self, &context), &context) }
     guard failure == nil else { return finish(&context) }
+    // The client's earlier requests come first.
+    if case .http(let client, _) = replyTo, context.connections.find(client)?.pointee.output.gaps ?? 0 > 1 {
+      let now: UInt64 = context.monotonic
+      return context.tasks.retry(id, within: Self.pollInterval, now: now)
+    }
     guard offset == page.records.count else { return deleteKeys(&context) }
     guard request.step < steps.count, listed < request.limit else { return finish(&context) }
     do { try begin(steps[request.step], &context) } catch {
@@ -148,7 +154,11 @@ final class DeletionTask: RangeClient {
       let progress: String = deleted > 0 ? "Stopped after deleting \(deleted) of the keys. " : ""
       // 503 would promise that nothing has changed.
       let status: Status = cause.status == .unavailable && deleted > 0 ? .unknownResult : cause.status
-      result = OperationResult(context.turn.problem(status, progress + String(decoding: cause.message, as: UTF8.self)))
+      let reason: String =
+        cause.status == .unknownResult
+        ? "Unknown: some deletions were not confirmed. Repeat the request."
+        : String(decoding: cause.message, as: UTF8.self)
+      result = OperationResult(context.turn.problem(status, progress + reason))
     }
     if failure == nil, isFinished, request.listing.prefix.isEmpty {
       context.shard.log(.notice, "the map was deleted", type: "MAP") {

@@ -104,7 +104,7 @@ struct Watch {
     if place.isAsOf {
       asOf[place.partition] = place.offset
     } else {
-      asOf[place.partition] = nil
+      if !asOf.isEmpty { asOf[place.partition] = nil }
       offsets[place.partition] = place.offset
     }
   }
@@ -202,7 +202,7 @@ struct Watch {
     }
     guard isFirst else { return true }
     // Those that it doesn't tell about are somebody else's.
-    let told = Set(places.map(\.partition))
+    let told: PartitionSet = PartitionSet(places.map(\.partition))
     for partition in 0..<partitionCount where source[partition] == Int16(number) && !told.contains(partition) {
       setSource(-1, of: partition)
     }

@@ -242,6 +242,7 @@ extension Store {
     partition(id).pointee.logs = partition(id).pointee.logs!.removing(log)
     for page in log.pointee.removePages() { pages.free(page, count: 1) }
     logBytes -= log.pointee.footprint
+    trims.remove(log)
     log.destroy()
   }
 
