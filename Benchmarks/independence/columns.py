@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from harness import scripted
 
 from .node import TIMEOUT, TOKEN, Node
-from .rows import ATOMIC, MAP
+from .rows import ATOMIC, LISTED, MAP
 
 Growth = Callable[[Node, range], None]
 
@@ -69,6 +69,7 @@ def tokens(node: Node, numbers: range) -> None:
 COLUMNS = {
     "keys": Column(10_000, stored("PUT", MAP + "/other{}", "v")),
     "expiring-keys": Column(10_000, stored("PUT", MAP + "/other{}?ttl=2h", "v")),
+    "listed-keys": Column(10_000, stored("PUT", LISTED + "/other{}", "1")),
     "maps": Column(400, stored("PUT", "/v1/maps/other{}/key", "v")),
     "quotas": Column(100, stored("PUT", "/v1/maps/other{}", '{"ttl":"1h","evict":true,"quota":"1MiB"}', depth=16)),
     "logs": Column(10_000, logs),

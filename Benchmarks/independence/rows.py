@@ -15,6 +15,8 @@ Action = Callable[[], object]
 Row = Callable[[Node, int], AbstractContextManager[Action]]
 
 MAP, ATOMIC = "/v1/maps/plain", "/v1/maps/atomic"
+# Listings have maps of their own, since an index would change the cost of the other rows' writes.
+SMALL, LISTED = "/v1/maps/small", "/v1/maps/listed"
 VALUE = "v" * 100
 
 
@@ -111,6 +113,26 @@ def watched_put(node: Node, _: int) -> Iterator[Action]:
 
 
 @contextmanager
+def listing(path: str, query: str, node: Node, _: int) -> Iterator[Action]:
+    """A query for ten keys. The first call builds the index, and is not measured."""
+    node.pipeline(node.request("PUT", f"{path}/listed{number}", str(number)) for number in range(10))
+    yield lambda: node.call("GET", f"{path}?{query}")
+
+
+@contextmanager
+def watch_start(map_name: str, prefix: str, node: Node, count: int) -> Iterator[Action]:
+    def action() -> None:
+        with node.connect() as watcher:
+            watcher.send(node.request("GET", f"/v1/watch?map={map_name}&prefix={prefix}"))
+            watcher.receive()
+            watcher.receive_event("mark")
+
+    with listing(f"/v1/maps/{map_name}", f"prefix={prefix}&order=key", node, count) as build_index:
+        build_index()  # A watch would scan while the index is being built.
+        yield action
+
+
+@contextmanager
 def new_connection(node: Node, _: int) -> Iterator[Action]:
     def action() -> None:
         with node.connect() as connection:
@@ -150,6 +172,7 @@ ROWS: dict[str, Row] = {
     "log-append": repeated("POST", "/v1/logs/uncapped", VALUE),
     "capped-append": repeated("POST", "/v1/logs/capped", VALUE),
     "log-read": repeated("GET", "/v1/logs/read?from=5&limit=2"),
+    "log-tail": repeated("GET", "/v1/logs/read?from=-2"),
     "woken-poll": partial(woken_poll, "PUT", f"{MAP}/polled"),
     "woken-atomic-poll": partial(woken_poll, "PUT", f"{ATOMIC}/polled"),
     "woken-log-poll": partial(woken_poll, "POST", "/v1/logs/polled"),
@@ -157,4 +180,11 @@ ROWS: dict[str, Row] = {
     "frame-put": partial(frame, frames.PUT, VALUE),
     "new-connection": new_connection,
     "watched-put": watched_put,
+    "list-map": partial(listing, SMALL, "values=true"),
+    "list-prefix": partial(listing, LISTED, "prefix=listed&order=key"),
+    "top-ten": partial(listing, LISTED, "order=-value&limit=10"),
+    "count": partial(listing, LISTED, "prefix=listed&count=true"),
+    "rank": partial(listing, LISTED, "order=-value&before=5/listed5&count=true"),
+    "watch-map": partial(watch_start, "small", ""),
+    "watch-prefix": partial(watch_start, "listed", "listed"),
 }
