@@ -101,7 +101,7 @@ def test_a_cursor_in_hash_order_continues_a_prefix_listing(nodes, map_path):
 
 def test_invalid_queries_are_refused(nodes, map_path):
     for query in ("count=maybe", "read=any", "order=hash&count=true", "order=hash&before=a", "order=value&before=a",
-                  "after=k", "after=k1", "after=kzz"):
+                  "after=k", "after=_", "after=_!!"):
         assert nodes[0].call("GET", f"{map_path}?{query}").status == 400, query
 
 
@@ -202,3 +202,12 @@ def test_listings_are_complete_while_nodes_join_and_fail(io, map_path):
         until_settled(nodes)
         kill(nodes[2:3])
         until(lambda: has_owners(5), "the failover is complete", 40)
+
+
+def test_the_cursor_of_the_longest_key_fits_into_a_request(start):
+    node = start()
+    names = ["k" * 16_380 + letter for letter in "ab"]
+    assert [node.call("PUT", f"/v1/maps/long/{name}", "v").status for name in names] == [201, 201]
+    first = node.call("GET", "/v1/maps/long?prefix=k&limit=1").json()
+    second = node.call("GET", f"/v1/maps/long?prefix=k&after={first['next']}").json()
+    assert sorted(first["keys"] + second["keys"]) == names

@@ -15,8 +15,8 @@ struct ListingQuery {
   var isCount: Bool = false
   var readLevel: ReadLevel = .local
 
-  /// Starts a cursor that has a key in hexadecimal. Those in hash order have only digits.
-  private static var keyCursorMark: UInt8 { UInt8(ascii: "k") }
+  /// Starts a cursor that has a key in Base64. Those in hash order are hexadecimal.
+  private static var keyCursorMark: UInt8 { UInt8(ascii: "_") }
 
   init(limit: Int) { self.limit = limit }
 
@@ -93,11 +93,8 @@ struct ListingQuery {
     } else if isCount || !before.isEmpty {
       throw Problem(.invalid, "count and before cannot be combined with order=hash.")
     } else if order == nil, after.first == Self.keyCursorMark {
-      let digits: [UInt8] = after.dropFirst().compactMap { Text.hexDigit($0).map { UInt8($0) } }
-      guard digits.count == after.count - 1, digits.count.isMultiple(of: 2), !digits.isEmpty else { throw .badCursor }
-      (range.order, range.after) = (
-        .key, stride(from: 0, to: digits.count, by: 2).map { digits[$0] << 4 | digits[$0 + 1] }
-      )
+      guard let key: [UInt8] = Base64.decodeFromURL(after.dropFirst()) else { throw .badCursor }
+      (range.order, range.after) = (.key, key)
     } else if order == nil, after.isEmpty, !prefix.isEmpty {
       (range.order, range.allowsHashOrder) = (.key, true)
     } else {
@@ -128,9 +125,7 @@ struct ListingQuery {
       let (partition, tag): (UInt16, UInt32) = KeyOrder.cursor(at: position)
       return Array(Self.text(ofCursor: partition, tag).utf8)
     }
-    guard hasOpaqueCursor(in: range.map) else { return position }
-    let digits: [UInt8] = Array("0123456789abcdef".utf8)
-    return position.reduce(into: [Self.keyCursorMark]) { $0 += [digits[Int($1 >> 4)], digits[Int($1 & 15)]] }
+    return hasOpaqueCursor(in: range.map) ? [Self.keyCursorMark] + Base64.encodeForURL(position) : position
   }
 
   /// The state of a listing with values or in an order; nil for one of keys alone.

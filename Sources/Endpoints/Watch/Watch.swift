@@ -232,23 +232,14 @@ struct Watch {
     let life = life ^ modeBits
     for shift in stride(from: 24, through: 0, by: -8) { bytes.append(UInt8(truncatingIfNeeded: life >> UInt32(shift))) }
     ChangePage.append(offsets, to: &bytes)
-    var text: [UInt8] = []
-    bytes.withUnsafeBytes { Base64.append($0, to: &text) }
-    return text.filter { $0 != UInt8(ascii: "=") }.map {
-      $0 == UInt8(ascii: "+") ? UInt8(ascii: "-") : $0 == UInt8(ascii: "/") ? UInt8(ascii: "_") : $0
-    }
+    return Base64.encodeForURL(bytes)
   }
 
   /// Goes on behind a mark; nil if it isn't one, false if it is about other data: then nothing is known.
   mutating func resume(_ text: UnsafeRawBufferPointer) -> Bool? {
-    var bytes = text.map {
-      $0 == UInt8(ascii: "-") ? UInt8(ascii: "+") : $0 == UInt8(ascii: "_") ? UInt8(ascii: "/") : $0
-    }
-    while bytes.count % 4 != 0 { bytes.append(UInt8(ascii: "=")) }
-    guard let count = bytes.withUnsafeMutableBufferPointer({ Base64.decode($0.baseAddress!, $0.count) }), count > 4
-    else { return nil }
+    guard let bytes: [UInt8] = Base64.decodeFromURL(text), bytes.count > 4 else { return nil }
     let life = bytes[..<4].reduce(UInt32(0)) { $0 << 8 | UInt32($1) }
-    guard let offsets = ChangePage.offsets(bytes[4..<count], most: ChangePage.Place.end - 1) else { return nil }
+    guard let offsets = ChangePage.offsets(bytes[4...], most: ChangePage.Place.end - 1) else { return nil }
     guard life == self.life ^ modeBits else { return false }
     self.offsets = offsets
     // It may know of keys that came after the mark into a log that was empty, and must hear of their removals.
