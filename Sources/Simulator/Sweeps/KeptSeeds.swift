@@ -95,5 +95,7 @@ extension SimulationOptions {
     90307,
     // The simulated operator overlooked a rival that had restarted.
     92280,
+    // The journal of a crashed node stood in for a paused one that had a confirmed write.
+    121064,
   ]
 }

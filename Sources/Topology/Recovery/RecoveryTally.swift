@@ -25,7 +25,7 @@ package struct RecoveryTally {
   package private(set) var lost = 0
   /// How far the two furthest journals of the witnesses reach.
   private var (furthest, second): (SnapshotRank, SnapshotRank) = (.none, .none)
-  let partition: Int
+  package let partition: Int
   private let witnessesNeeded: Int
   private let holdersNeeded: Int
   /// Without a disk set, as in 0.4.0, the holders stand in for one.
@@ -76,9 +76,12 @@ package struct RecoveryTally {
   }
 
   /// Whether some copy is certain to have every synced write ★ (Disks.tla).
-  package var hasSyncedWrites: Bool { witnesses >= witnessesNeeded || complete >= holdersNeeded }
+  package var hasSyncedWrites: Bool { witnesses >= witnessesNeeded || hasConfirmedWrites }
 
-  /// Whether waiting would gain nothing.
+  /// Whether some copy is certain to have every confirmed write, synced or not.
+  package var hasConfirmedWrites: Bool { complete >= holdersNeeded }
+
+  /// Whether waiting would gain no synced write.
   package var isSettled: Bool { hasSyncedWrites || absent == 0 }
 
   /// Adds the partition, with what it may have lost.
