@@ -14,7 +14,7 @@ package struct TurnBudget {
   /// The cost of a plain request, what parsing any other adds, and what replicating or relaying it adds.
   package static var requestCost: Int { 64 }
   package static var parsingCost: Int { 128 }
-  package static var pendingCost: Int { 896 }
+  package static var pendingCost: Int { 1280 }
 
   package init(size: Int = 0) { remaining = size }
 

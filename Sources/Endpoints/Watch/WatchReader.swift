@@ -113,6 +113,7 @@ final class WatchReader: RequestTask {
     } else {
       // Until the source has caught up, it continues from the known offsets.
       page.places = watch.places(of: number)
+      context.turn.budget.charge(page.places.count * TurnBudget.operationCost)
     }
     page.hasStubs = true
     page.wantsPlaces = source.isWhole && source.wantsPlaces

@@ -13,7 +13,7 @@ extension Store {
 
   /// The work of one slice and of one change of a tree, in slots of a table.
   private static var indexSlice: Int { 4096 }
-  private static var entryCost: Int { 12 }
+  private static var entryCost: Int { 40 }
 
   // MARK: Queries
 
@@ -135,7 +135,7 @@ extension Store {
       index.buildCursor = index.map.withUnsafeBytes {
         list(
           map: $0, prefix: UnsafeRawBufferPointer(start: nil, count: 0),
-          from: index.buildCursor ?? ListCursor(partition: id, tag: 0), maximumKeys: 64, maximumSlots: 512,
+          from: index.buildCursor ?? ListCursor(partition: id, tag: 0), maximumKeys: 32, maximumSlots: 512,
           maximumBytes: 16 << 10, before: id.rawValue + 1, now: 0, into: &records)
       }
       if index.buildCursor == nil { index.unread.remove(partition) }
