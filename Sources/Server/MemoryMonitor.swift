@@ -42,7 +42,7 @@ final class MemoryMonitor: Sendable {
     guard now >= current.expiry else { return current }
     var resident: Int = asksKernel ? residentBytesOfProcess() : 0
     ledger.update {
-      if resident > 0 { $0.noteResident(resident) }
+      if resident > 0 { $0.noteResident(resident) } else { $0.estimateResident() }
       resident = $0.usedBytes
     }
     let (sample, trims, warns) = state.withLock { update(&$0, resident: resident, now: now) }

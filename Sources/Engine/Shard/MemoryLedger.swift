@@ -67,6 +67,9 @@ package struct MemoryLedger: Sendable {
   /// Corrects the total by the kernel's count.
   package mutating func noteResident(_ bytes: Int) { untracked = bytes - plan.fixedBytes - usage.total }
 
+  /// Without that count, assumes that small buffers fragment the heap by a quarter of their size.
+  package mutating func estimateResident() { untracked = (usage[.input] + usage[.clients] + usage[.transit]) / 4 }
+
   /// What is neither used nor reserved. Discardable accounts stop growing at high `MemoryPressure`, and the others
   /// halfway between that and the critical level.
   private func available(to account: MemoryAccount) -> Int {
