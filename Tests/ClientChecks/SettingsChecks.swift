@@ -46,7 +46,7 @@ extension Checks {
     expect(try await accounts.settings().mode == .cache)
 
     await expectRefusal(400) { try await accounts.update("cached", to: 3, concern: .synced) }
-    var synced = KVMapSettings()
+    var synced = KVMapSettings(mode: .replicated)
     synced.sync = true
     try await accounts.configure(synced)
     expect(try await accounts.settings().sync)

@@ -171,7 +171,8 @@ class TestRestoring:
 
         assert old.call("PUT", "/v1/logs/l", b'{"keep":{"messages":20000}}').status == 200
         append(20)
-        with old.connect(timeout=60) as reader:
+        # Otherwise the kernel may buffer the whole snapshot.
+        with old.connect(timeout=60, receive_buffer=256 << 10) as reader:
             reader.send(b"GET /v1/snapshot HTTP/1.0\r\nHost: kvd\r\n\r\n")
             data = b""
             while len(data) < 100_000:

@@ -286,7 +286,7 @@ class FrameConnection:
 
     def greet(self, version=1, **fields):
         self.send(hello(self.sender, version=version, **fields))
-        return self.welcome(min(version, 4))
+        return self.welcome(min(version, 5))
 
     def welcome(self, expected=1):
         received = self.receive()
