@@ -25,6 +25,7 @@ package struct RecoveryTally {
   package private(set) var lost = 0
   /// How far the two furthest journals of the witnesses reach.
   private var (furthest, second): (SnapshotRank, SnapshotRank) = (.none, .none)
+  /// The partition that was counted.
   package let partition: Int
   private let witnessesNeeded: Int
   private let holdersNeeded: Int
