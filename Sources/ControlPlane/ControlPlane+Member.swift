@@ -168,6 +168,11 @@ extension ControlPlane {
     witness(hello, beacon, address, now)
     if !hello.isMember {
       seekerHeard = now
+      if let offer: SnapshotOffer = hello.notes.offer, let topology,
+        let rival: ClusterID = rivals.note(offer, beside: topology, address, now)
+      {
+        parts.news.effects.append(.event(.rival(rival, address)))
+      }
       noteLevel(hello, of: beacon.source)
       guard answers(beacon.source), let own = ownHello(now) else { return }
       return send(.hello(own), cluster: cluster, to: beacon.source, at: address)

@@ -142,6 +142,7 @@ def test_a_node_that_lost_its_disk_and_started_first_does_not_replace_the_data(s
     put(blank, "/new", b"v")
     nodes = start(site, 1, 2, is_ready=False)
     until(lambda: all("stop that cluster" in awaited(node) for node in nodes), "the others ask the operator")
+    until(lambda: not is_serving(blank), "the cluster without the data steps back")
     kill([blank])
     shutil.rmtree(site.folder / "0")
     start(site, 0)

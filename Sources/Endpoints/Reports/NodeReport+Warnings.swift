@@ -85,6 +85,12 @@ extension NodeReport {
   private func rivalWarnings(_ view: ClusterView) -> [Warning] {
     let preferred = view.preferredRival
     return view.rivals.map {
+      guard !$0.isDisplaced else {
+        return Warning(
+          name: "rivals",
+          text: "The nodes of an older cluster with the same name wait with their data, one of them at \($0.address). "
+            + "To use that data, stop this cluster and empty its directories. To discard it, run kvd recover there.")
+      }
       let size = $0.size > 0 ? " of \($0.size) node\($0.size == 1 ? "" : "s")" : ""
       let use = $0.isLed ? "clients should use \($0 == preferred ? "that" : "this") one" : "it has no leader"
       let junior: String =

@@ -61,6 +61,7 @@ package struct HelloNotes: Equatable, Sendable {
     var flags: UInt64 = (offer.isWaiting ? 1 : 0) | (offer.isOutdated ? 2 : 0) | (offer.isForced ? 4 : 0)
     flags |= (offer.isForeign ? 8 : 0) | UInt64(offer.run) << 8
     flags |= (offer.hasCrashed ? 16 : 0) | (offer.isUnwritten ? 32 : 0) | (offer.isChosen ? 64 : 0)
+    flags |= offer.isDisplaced ? 128 : 0
     return common + [
       HelloNotes.id(HelloNotes.offerHead, UInt64(offer.file.generation) | flags << 32),
       HelloNotes.id(HelloNotes.offerTime, offer.file.time), HelloNotes.id(HelloNotes.offerDirectory, offer.directory),
@@ -107,6 +108,7 @@ package struct HelloNotes: Equatable, Sendable {
       (head.isWaiting, head.isOutdated, head.isForced) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
       (head.isForeign, head.run) = (flags & 8 != 0, UInt32(flags >> 8))
       (head.hasCrashed, head.isUnwritten, head.isChosen) = (flags & 16 != 0, flags & 32 != 0, flags & 64 != 0)
+      head.isDisplaced = flags & 128 != 0
       offer = head
     case HelloNotes.offerTime: offer?.file.time = id.low
     case HelloNotes.offerDirectory: offer?.directory = id.low

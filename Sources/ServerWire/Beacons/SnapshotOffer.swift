@@ -64,6 +64,8 @@ package struct SnapshotOffer: Equatable, Sendable {
   package var isUnwritten: Bool = false
   /// An operator has chosen `newest` among several histories.
   package var isChosen: Bool = false
+  /// Several directories could resume their cluster, but wait because a running one lacks their data.
+  package var isDisplaced: Bool = false
   /// About how many keys its journal has; nil if that is unknown.
   package var keys: UInt64?
 

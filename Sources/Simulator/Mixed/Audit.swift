@@ -106,8 +106,13 @@ extension World {
   /// Asks each new process for the origin key once it is ready.
   mutating func checkNewProcesses(isDisturbed: Bool, _ run: MixedRun) {
     let unverified: [Int] = run.deployment.running.filter { run.deployment.processes[$0]!.hasOrigin != true }
+    // Without `--join`, an empty node cannot know of a cluster whose nodes are all stopped.
+    let isClusterHidden: Bool =
+      options.hasJournals && !options.has(.joinList)
+      && run.deployment.originHosts.isDisjoint(with: run.deployment.running)
     let mayFound: Bool =
-      isDisturbed || run.checksOnlySynced || unverified.contains { run.deployment.processes[$0]!.mayBeRival }
+      isDisturbed || isClusterHidden || run.checksOnlySynced
+      || unverified.contains { run.deployment.processes[$0]!.mayBeRival }
     for host in unverified {
       let process: Deployment.Process = run.deployment.processes[host]!
       if mayFound, !process.mayBeRival {

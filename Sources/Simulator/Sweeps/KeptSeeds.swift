@@ -97,5 +97,7 @@ extension SimulationOptions {
     92280,
     // The journal of a crashed node stood in for a paused one that had a confirmed write.
     121064,
+    // Empty nodes that started before a stopped cluster stayed ready when it returned.
+    122743,
   ]
 }

@@ -177,6 +177,7 @@ package struct StartSurvey: Sendable {
     offer.isWaiting = ownObstacle(now) != nil
     if let chosen { (offer.newest, offer.isChosen) = (chosen, true) }
     offer.isOutdated = own.known.generation > own.file.generation
+    offer.isDisplaced = isDisplaced
     return offer
   }
 
@@ -285,6 +286,12 @@ package struct StartSurvey: Sendable {
     }
     guard own.roster.isEmpty else { return own.roster.isQuorum { hasData($0.directory) } }
     return 2 * own.keepers.count { hasData($0.directory) } > own.keepers.count
+  }
+
+  /// See `SnapshotOffer`. A single stale directory must not take a running cluster out of service.
+  private var isDisplaced: Bool {
+    guard let own, unrelated != nil, !isForced, hasMajorityOfJournals else { return false }
+    return own.keepers.count { isPresent($0.directory) } > 1
   }
 
   /// One crash must lose no confirmed write, and a missing member may be running with those that were not synced.

@@ -1,3 +1,4 @@
+import ServerWire
 import Wire
 
 /// Other clusters of this cluster's name that were heard: an alarm, since users can't know which of them they talk to.
@@ -12,6 +13,8 @@ package struct Rivals: Sendable {
     package fileprivate(set) var size: Int
     /// Whether one of its members named its leader lately: it serves.
     package fileprivate(set) var isLed: Bool
+    /// Whether its nodes have restarted with older data, and wait for this cluster to stop.
+    package fileprivate(set) var isDisplaced: Bool = false
     /// Whether it has nothing but what it restored from a file; nil if none of its members was heard.
     fileprivate var hasOnlyRestoredData: Bool?
     /// Nil if none of its members was heard.
@@ -22,7 +25,9 @@ package struct Rivals: Sendable {
     package fileprivate(set) var heard: UInt64
 
     /// Whether it is senior to a cluster; nil if none of its members was heard.
-    package func outranks(_ topology: Topology) -> Bool? { seniority?.outranks(topology.seniority) }
+    package func outranks(_ topology: Topology) -> Bool? {
+      isDisplaced ? true : seniority?.outranks(topology.seniority)
+    }
   }
 
   /// Those that were heard within `ClusterLimits.rivalMemory`, at most `ClusterLimits.rivals`.
@@ -69,9 +74,24 @@ package struct Rivals: Sendable {
     return known == nil
   }
 
+  /// Notes a stopped cluster that would keep the clients if it had started first. It counts as led, so that the order
+  /// of starts does not decide. Returns its id if it is new.
+  package mutating func note(_ offer: SnapshotOffer, beside topology: Topology, _ address: PeerAddress, _ now: UInt64)
+    -> ClusterID?
+  {
+    // A history that has forgotten its beginning may descend from the offered data.
+    guard offer.isDisplaced, topology.isWritten, topology.history.runs.last?.generation == 0,
+      offer.file.generation < topology.origin
+    else { return nil }
+    let cluster: ClusterID = ClusterID(high: UInt64(offer.file.generation), low: UInt64(offer.run))
+    let isNew: Bool = note(cluster, isWritten: true, isLed: true, size: 0, address, now)
+    if let index: Int = all.firstIndex(where: { $0.cluster == cluster }) { all[index].isDisplaced = true }
+    return isNew ? cluster : nil
+  }
+
   /// Forgets what wasn't said again for long.
   package mutating func forget(_ now: UInt64) {
-    all.removeAll { $0.heard + ClusterLimits.rivalMemory < now }
+    all.removeAll { $0.heard + ($0.isDisplaced ? ClusterLimits.rivalLead : ClusterLimits.rivalMemory) < now }
     for place in all.indices where all[place].ledUntil < now { all[place].isLed = false }
   }
 
