@@ -129,6 +129,20 @@ def test_a_watch_starts_with_the_keys_of_its_prefix(nodes, map_path, space, mode
             assert json.loads(events.messages(1)[0])["key"] == key
 
 
+def test_a_large_prefix_gets_a_numeric_index_that_follows_writes(nodes, map_path):
+    scores = {f"{game}/{number:04}": number * 7919 % 10007 for game in "ab" for number in range(4000)}
+    store(nodes[0], map_path, scores)
+    for node in nodes:
+        assert len(listed(node, map_path, prefix="a/", order="key", read="committed")) == 4000
+    before = index_bytes(nodes[0], map_path)
+    for change in ({"a/0001": -1}, {"a/new": -2, "b/new": -3, "a/0001": 20000}):
+        store(nodes[0], map_path, change)
+        scores |= change
+        expected = sorted((key for key in scores if key.startswith("a/")), key=scores.get)
+        assert by_value(nodes[-1], map_path, prefix="a/", read="committed") == expected
+        until(lambda: index_bytes(nodes[0], map_path) > before, "the prefix is indexed")
+
+
 def test_a_log_is_read_from_its_end(nodes, space):
     path = f"/v1/logs/{space}"
 

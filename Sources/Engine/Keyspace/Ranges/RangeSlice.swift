@@ -17,6 +17,8 @@ struct RangeSlice {
   private static var slotCost: Int { 96 }
   private static var recordCost: Int { 512 }
   private static var sortCost: Int { 2048 }
+  /// A prefix with more keys on a shard gets a numeric index of its own.
+  private static var maximumSorted: Int { 256 }
 
   /// The partitions of the query must be the shard's.
   static func read(_ query: RangeQuery, _ keyspace: borrowing Keyspace, _ shard: inout Shard) -> RangePage {
@@ -55,7 +57,11 @@ struct RangeSlice {
     let order: KeyOrder = query.order.isNumeric && !query.prefix.isEmpty ? .key : query.order
     let mayBuild: Bool = !shard.turn.budget.isSpent
     switch shard.store.orderedIndex(of: map, order, covering: query.partitions, mayBuild: mayBuild, now: shard.wall) {
-    case .ready(let tree): readTree(tree, in: order, keyspace, &shard)
+    case .ready(let tree):
+      if order != query.order, query.scanCursor == nil, tree.ranks(prefix: query.prefix).count > Self.maximumSorted {
+        return readLargePrefix(keyspace, &shard)
+      }
+      readTree(tree, in: order, keyspace, &shard)
     case _ where query.order == .hash, .unavailable where !query.allowsHashOrder && query.scanCursor == nil:
       readTables(keyspace, &shard)
     case .building, .unavailable:
@@ -100,6 +106,19 @@ struct RangeSlice {
     let (above, below): ([UInt8]?, [UInt8]?) =
       query.isReversed ? (query.before, query.after) : (query.after, query.before)
     return tree.ranks(prefix: query.order == .key ? query.prefix : [], above: above, below: below)
+  }
+
+  /// Sorts the keys of the prefix until their numeric index is ready.
+  private mutating func readLargePrefix(_ keyspace: borrowing Keyspace, _ shard: inout Shard) {
+    // Creating one index may remove the other.
+    for (order, prefix) in [(query.order, query.prefix), (KeyOrder.key, [])] {
+      if case .ready(let tree) = shard.store.orderedIndex(
+        of: map, order, prefix: prefix, covering: query.partitions, mayBuild: false, now: shard.wall)
+      {
+        return readTree(tree, in: order, keyspace, &shard)
+      }
+    }
+    page.kind = .unindexed
   }
 
   private mutating func readTree(

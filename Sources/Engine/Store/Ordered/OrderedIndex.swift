@@ -5,6 +5,8 @@ import Wire
 final class OrderedIndex {
   let map: [UInt8]
   let order: KeyOrder
+  /// It has only the keys with this prefix. A numeric order needs that, since such keys are not adjacent in it.
+  let prefix: [UInt8]
   /// Nil once its memory was needed for data. The index then stays for a while, to prevent another attempt.
   var tree: KeyTree? = KeyTree()
   var pages: Int = 0
@@ -17,8 +19,13 @@ final class OrderedIndex {
   /// In milliseconds since 1970.
   var lastUse: UInt64 = 0
 
-  init(map: [UInt8], order: KeyOrder, unread: PartitionSet) {
-    (self.map, self.order, self.unread) = (map, order, unread)
+  init(map: [UInt8], order: KeyOrder, prefix: [UInt8], unread: PartitionSet) {
+    (self.map, self.order, self.prefix, self.unread) = (map, order, prefix, unread)
+  }
+
+  /// Nil if the record does not belong in this index.
+  func position(of record: RecordView) -> [UInt8]? {
+    record.key.starts(with: prefix) ? order.position(of: record) : nil
   }
 
   var hasWork: Bool { tree != nil && !(unread.isEmpty && stale.isEmpty) }

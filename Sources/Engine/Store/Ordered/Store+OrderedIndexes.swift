@@ -14,6 +14,8 @@ extension Store {
   /// The work of one slice and of one change of a tree, in slots of a table.
   private static var indexSlice: Int { 4096 }
   private static var entryCost: Int { 40 }
+  /// Every write to a map visits its indexes, so no more are made for prefixes beyond this.
+  private static var indexesPerMap: Int { 64 }
 
   // MARK: Queries
 
@@ -21,13 +23,16 @@ extension Store {
   ///
   /// - Parameter mayBuild: whether the turn has time for a slice of that.
   mutating func orderedIndex(
-    of map: UnsafeRawBufferPointer, _ order: KeyOrder, covering wanted: PartitionSet, mayBuild: Bool, now: UInt64
+    of map: UnsafeRawBufferPointer, _ order: KeyOrder, prefix: [UInt8] = [], covering wanted: PartitionSet,
+    mayBuild: Bool, now: UInt64
   ) -> IndexState {
-    var index: OrderedIndex! = ordered[map].first { $0.order == order }
+    var index: OrderedIndex! = ordered[map].first { $0.order == order && $0.prefix == prefix }
     if index == nil {
+      guard prefix.isEmpty || ordered[map].count < Self.indexesPerMap else { return .unavailable }
       if ordered.count >= min(4096, 16 + sharePages / 256) { ordered.remove(ordered.all.min { $0.worth < $1.worth }!) }
       let own: PartitionSet = PartitionSet(range: firstPartition..<firstPartition + partitionTotal)
-      index = OrderedIndex(map: Array(map), order: order, unread: partitionsWithKeys(of: map, among: own))
+      index = OrderedIndex(
+        map: Array(map), order: order, prefix: prefix, unread: partitionsWithKeys(of: map, among: own))
       ordered.insert(index)
     }
     if index.tree != nil { index.lastUse = now }
@@ -88,7 +93,7 @@ extension Store {
     for index in ordered[map] where index.tree != nil && !index.stale.contains(partition) {
       guard old == nil || new == nil || index.order.isNumeric else { continue }
       let (removed, added): ([UInt8]?, [UInt8]?) = (
-        old.flatMap(index.order.position), new.flatMap(index.order.position)
+        old.flatMap(index.position), new.flatMap(index.position)
       )
       if removed != added { change(index, removing: removed, adding: added, partition) }
       if new == nil, !mayHaveKeys(of: map) { ordered.remove(index) }
@@ -140,7 +145,7 @@ extension Store {
       }
       if index.buildCursor == nil { index.unread.remove(partition) }
       for number in 0..<records.count {
-        change(index, removing: nil, adding: index.order.position(of: records[number]), partition)
+        change(index, removing: nil, adding: index.position(of: records[number]), partition)
       }
       work += 1 + records.slots + records.sortedSlots + records.count * Self.entryCost + records.bytes / 16
     }
@@ -171,7 +176,7 @@ extension Store {
       var (expected, found): ([[UInt8]], [[UInt8]]) = ([], [])
       for part in 0..<partitionTotal where complete.contains(firstPartition + part) {
         for word in partitions[part].table.slots() where record(of: word).map.elementsEqual(index.map) {
-          if let position: [UInt8] = index.order.position(of: record(of: word)) { expected.append(position) }
+          if let position: [UInt8] = index.position(of: record(of: word)) { expected.append(position) }
         }
       }
       tree.forEach(in: 0..<tree.count) { name, partition in
