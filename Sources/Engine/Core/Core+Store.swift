@@ -39,7 +39,7 @@ extension Core {
     usage[.metadata] = shard.store.metadataBytes
     usage[.results] = keyspace.results.footprint
     usage[.cachedCopies] = keyspace.cachedCopies.bytes
-    usage[.output] = shard.outboxes.reduce(shard.pages.footprint) { $0 + $1.count }
+    usage[.output] = shard.outboxes.reduce(shard.pages.footprint) { $0 + ($1.isEmpty ? 0 : $1.capacity) }
     usage[.clients] = operations.footprint + tasks.all.count * Tasks.bytesPerTask
     endpoints.addMemory(to: &usage)
     connections.report(adding: usage, shard)

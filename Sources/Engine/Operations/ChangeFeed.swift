@@ -25,6 +25,8 @@ struct ChangeFeed {
   /// prefixes of each length. So a change finds those whom it concerns, however many wait.
   private var waiting: [UInt64: [HeldOperation]] = [:]
   private var lengths: [UInt64: [(length: Int, readers: Int)]] = [:]
+  /// When `forget` next visits all maps (monotonic nanoseconds).
+  private var nextSweep: UInt64 = 0
 
   /// Changes that are remembered.
   static var capacity: Int { 1 << 15 }
@@ -113,6 +115,9 @@ struct ChangeFeed {
 
   /// Ends it where nobody has asked for long; gives back what is left of readers.
   mutating func forget(now: UInt64) -> [HeldOperation] {
+    guard now >= nextSweep else { return [] }
+    // The interval grows with the maps, so that an idle node does not pay for them.
+    nextSweep = now + UInt64(maps.count / 16) * ChangeFeed.interval
     maps = maps.filter { now < $0.value + ChangeFeed.patience }
     lengths = lengths.compactMapValues { all in
       let used = all.filter { $0.readers > 0 }

@@ -52,7 +52,7 @@ struct MailRange {
 /// between the two cores. Messages that do not fit stay here, up to the limit in `Shard.isOverloaded`.
 package struct Outbox {
   private var base: UnsafeMutableRawPointer
-  private var capacity: Int
+  private(set) var capacity: Int
   private var start = 0
   private var end = 0
   /// The largest capacity that is kept after a burst.
