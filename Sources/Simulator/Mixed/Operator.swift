@@ -96,7 +96,10 @@ extension World {
       {
         return checker.violate(.readyNodesHaveData, "\(name(host)) is ready in a cluster without the old keys", now)
       }
-      return discard(run.deployment.running.filter { run.deployment.processes[$0]!.hasOrigin != true }, run)
+      // If all nodes with the data have restarted, they wait for the rival to go.
+      let others: [Int] = run.deployment.running.filter { run.deployment.processes[$0]!.hasOrigin != true }
+      let isDataOnDisks: Bool = options.hasJournals && others == run.deployment.running
+      return discard(others.filter { !isDataOnDisks || !run.deployment.originHosts.contains($0) }, run)
     }
     // A rival's directories outlast a mass crash, and only the operator may discard a history.
     if options.hasJournals, !run.checksOrigin, run.deployment.hasRivalData {

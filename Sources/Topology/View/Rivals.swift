@@ -83,7 +83,7 @@ package struct Rivals: Sendable {
     guard offer.isDisplaced, topology.isWritten, topology.history.runs.last?.generation == 0,
       offer.file.generation < topology.origin
     else { return nil }
-    let cluster: ClusterID = ClusterID(high: UInt64(offer.file.generation), low: UInt64(offer.run))
+    let cluster: ClusterID = ClusterID(high: UInt64(offer.file.generation) << 32, low: UInt64(offer.run))
     let isNew: Bool = note(cluster, isWritten: true, isLed: true, size: 0, address, now)
     if let index: Int = all.firstIndex(where: { $0.cluster == cluster }) { all[index].isDisplaced = true }
     return isNew ? cluster : nil
