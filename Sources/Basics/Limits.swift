@@ -314,3 +314,18 @@ extension Limits {
     clusterWait *= factor
   }
 }
+
+// Consumer groups and waiting writes.
+extension Limits {
+  /// The groups of a log, all of which each trim reads, and the bytes of a group's name, which each ticket repeats.
+  package static var groupsPerLog: Int { 32 }
+  package static var groupName: Int { 64 }
+  /// Messages that a group has taken and not finished. A snapshot reads them in one step.
+  package static var unfinishedMessages: Int { 10_000 }
+  /// Messages or tickets of one request, so that it fits into a turn.
+  package static var takenMessages: Int { 256 }
+  /// The groups that one shard shows in `/metrics`.
+  package static var reportedGroups: Int { 100 }
+  /// Bytes of the value of a waiting put, which is sent to the owner with each attempt.
+  package static var waitingValue: Int { 4 << 10 }
+}

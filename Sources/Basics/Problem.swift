@@ -51,10 +51,7 @@ package struct Problem: Error, @unchecked Sendable {
     case .contentEncoding:
       self.init(
         .unsupportedType,
-        """
-        Content-Encoding is not supported: values are stored as sent. Send the value unencoded, or name the encoding \
-        in Content-Type.
-        """,
+        "Content-Encoding is supported only for storing a whole value. Send this body unencoded.",
         isCoding: true)
     case .unmodifiedSince:
       self.init(

@@ -24,7 +24,8 @@ extension EndpointState: EndpointService {
   var table: EndpointTable { Endpoint.table }
 
   func listMap(_ name: UnsafeRawBufferPointer, _ request: Endpoint.Request, _ core: inout Core) throws(Problem) {
-    let query: ListingQuery = try ListingQuery(request.head, request.bytes, &core)
+    var query: ListingQuery = try ListingQuery(request.head, request.bytes, &core)
+    query.readLevel = core.maps.readLevel(of: name, requested: query.readLevel)
     guard core.cluster.permits(.rangeQueries) else {
       return try SequentialListingTask(name, query, request.entry, &core).start(&core)
     }
@@ -56,6 +57,10 @@ extension EndpointState: EndpointService {
         let task: FrameListingTask = try FrameListingTask(operation, &core)
         task.replyTo = target(&core)
         task.start(&core)
+      case .put, .takeMessages, .updateMessages, .readGroups, .setGroup:
+        let task: WaitingWriteTask = try WaitingWriteTask(operation.pointee, &core)
+        task.replyTo = target(&core)
+        task.start(&core)
       case .deleteKeys:
         let task: DeletionTask = try DeletionTask(DeletionRequest(operation), &core)
         task.replyTo = target(&core)
@@ -74,6 +79,20 @@ extension EndpointState: EndpointService {
   func readLog(_ request: LogRequest, position: UInt64?, _ core: inout Core) throws(Problem) {
     let task = try LogReadTask(request, position: position, &core)
     if task.mayWait { try core.admitLongRequest() }
+    task.start(&core)
+  }
+
+  func serve(_ operation: Operation, _ request: Endpoint.Request, _ core: inout Core) throws(Problem) {
+    var entry: BatchEntry = request.entry
+    entry.isLongPoll = operation.hasOptions && operation.options.range != nil
+    if entry.isLongPoll { try core.admitLongRequest() }
+    guard operation.kind != .get else {
+      let task: ValueTask = ValueTask(operation, request, core.maps)
+      task.replyTo = core.openGap(entry)
+      return task.start(&core)
+    }
+    let task: WaitingWriteTask = try WaitingWriteTask(operation, &core)
+    task.replyTo = core.openGap(entry)
     task.start(&core)
   }
 

@@ -34,6 +34,7 @@ extension MapSettings {
     var members = document.members()
     while let member = members.next() { try read(member) }
     if syncs, mode == .cache { throw .cacheSync }
+    if isLease, mode == .cache { throw Problem(.invalid, "A map in mode cache does not support lease.") }
   }
 
   /// Gives a setting its default. Returns false if there is none of that name.
@@ -41,7 +42,8 @@ extension MapSettings {
     let resets: [(name: StaticString, apply: (inout MapSettings) -> Void)] = [
       ("replicas", { $0.replicas = 0 }), ("mode", { $0.mode = $0.mode.whenOmitted }), ("ttl", { $0.timeToLive = 0 }),
       ("history", { $0.history = 0 }), ("evict", { $0.evicts = nil }), ("quota", { $0.quota = 0 }),
-      ("sync", { $0.syncs = false }),
+      ("sync", { $0.syncs = false }), ("lease", { $0.isLease = false }), ("read", { $0.readLevel = .local }),
+      ("cache-control", { $0.cacheControl = [] }),
     ]
     return resets.first { name.isString($0.name) }?.apply(&self) != nil
   }
@@ -87,9 +89,26 @@ extension MapSettings {
     } else if member.name.isString("sync") {
       guard let flag = member.value.boolean else { throw .badSync }
       syncs = flag
+    } else if member.name.isString("lease") {
+      guard let flag: Bool = member.value.boolean else { throw Problem(.invalid, "lease must be true or false.") }
+      isLease = flag
+    } else if member.name.isString("read") {
+      guard let level: ReadLevel = member.value.parse(ReadLevel.init(text:)) else { throw .badReadLevel }
+      readLevel = level
+    } else if member.name.isString("cache-control") {
+      cacheControl = []
+      guard member.value.string(into: &cacheControl), cacheControl.count <= Self.maximumCacheControl,
+        cacheControl.allSatisfy({ $0 >= 0x20 && $0 <= 0x7E })
+      else {
+        throw Problem(.invalid, "cache-control must be up to 128 characters of ASCII text, such as max-age=60.")
+      }
     } else {
       throw Problem(
-        .invalid, "Unsupported setting. The settings are replicas, mode, ttl, history, evict, quota and sync.")
+        .invalid,
+        """
+        Unsupported setting. The settings are replicas, mode, ttl, history, evict, quota, sync, lease, read and \
+        cache-control.
+        """)
     }
   }
 
@@ -106,6 +125,9 @@ extension MapSettings {
       if let evicts { $0.add("evict", evicts) }
       if quota > 0 { $0.add("quota", quota) }
       if syncs { $0.add("sync", true) }
+      if isLease { $0.add("lease", true) }
+      if readLevel != .local { $0.add("read", "\(readLevel)") }
+      if !cacheControl.isEmpty { $0.add("cache-control", String(decoding: cacheControl, as: UTF8.self)) }
     }
     return json.bytes
   }

@@ -127,7 +127,7 @@ package struct ClientOperation: Sendable {
     version =
       switch operation {
       case .readMapSettings, .setMapSettings: Greeting.settingsVersion
-      case .deleteKeys: Greeting.deletionVersion
+      case .deleteKeys, .takeMessages, .updateMessages, .readGroups, .setGroup: Greeting.deletionVersion
       case _ where terms.concern?.sync == .required: Greeting.syncVersion
       default: isNew ? Greeting.ringVersion : Greeting.currentVersion
       }
@@ -139,7 +139,8 @@ package struct ClientOperation: Sendable {
     switch operation {
     // A revision that is asked for is one of the key's partition.
     case _ where hasKey: partition = terms.minimum?.partition ?? own
-    case .appendMessage, .readMessages, .setLog: partition = Self.partition(bytes, marked: RecordLayout.logMark)
+    case .appendMessage, .readMessages, .setLog, .takeMessages, .updateMessages, .readGroups, .setGroup:
+      partition = Self.partition(bytes, marked: RecordLayout.logMark)
     case .batch: partition = Self.partition(bytes, marked: RecordLayout.atomicMark)
     default: partition = PartitionID(terms.listing?.partition ?? 0)
     }
@@ -322,7 +323,8 @@ extension FrameOperation {
   fileprivate var hasKey: Bool {
     switch self {
     case .list, .lost, .readChanges, .listValues, .appendMessage, .readMessages, .setLog, .batch, .readRing, .takeJob,
-      .finishJob, .pullJob, .readMapSettings, .setMapSettings, .deleteKeys:
+      .finishJob, .pullJob, .readMapSettings, .setMapSettings, .deleteKeys, .takeMessages, .updateMessages, .readGroups,
+      .setGroup:
       false
     default: true
     }

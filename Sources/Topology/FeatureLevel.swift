@@ -78,6 +78,10 @@ package enum Feature: CaseIterable, Sendable {
   case diskSets
   /// Listings by `RangeQuery`, and the freeing of deleted logs and map settings.
   case rangeQueries, reclaimedNames
+  /// Consumer groups and waiting writes.
+  case queues
+  /// The map settings `lease`, `read` and `cache-control`, stored encodings, and further results between nodes.
+  case leases, standardHTTP
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -91,7 +95,7 @@ package enum Feature: CaseIterable, Sendable {
     case .restarts, .summaries, .zones, .confirmedSettings: 2
     case .overdrafts, .readReports, .mapMemory, .syncedWrites, .snapshotRanges: 3
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory, .activity: 3
-    case .writeFloor, .eligibleCopies, .diskSets, .rangeQueries, .reclaimedNames: 4
+    case .writeFloor, .eligibleCopies, .diskSets, .rangeQueries, .reclaimedNames, .queues, .leases, .standardHTTP: 4
     }
   }
 }

@@ -1,4 +1,5 @@
 import ServerWire
+import Wire
 
 /// What `PUT /v1/maps/{map}` sets for a map. Part of the topology, so that every node knows it and it survives as long
 /// as the cluster does.
@@ -38,14 +39,25 @@ package struct MapSettings: Equatable, Sendable {
   package var quota: UInt64 = 0
   /// Whether every write is confirmed only once it is on disk. Needs `Feature.syncedWrites`.
   package var syncs = false
+  /// Whether keys outlive their expiry after a time in which nobody could renew them.
+  package var isLease: Bool = false
+  /// The lowest level of its reads.
+  package var readLevel: ReadLevel = .local
+  /// The `Cache-Control` of its values, at most `maximumCacheControl` bytes; empty for `no-cache`.
+  package var cacheControl: [UInt8] = []
   /// Rises with each change. In a command: the version that it replaces, or for a new entry the highest one of any map.
   package var version: UInt64 = 0
 
   /// Whether it has settings that need `Feature.mapMemory`.
   package var limitsMemory: Bool { evicts != nil || quota > 0 }
+  /// Whether it has settings that concern reads, and any that need `Feature.leases`.
+  package var affectsReads: Bool { readLevel != .local || !cacheControl.isEmpty }
+  package var isExtended: Bool { isLease || affectsReads }
+  package static var maximumCacheControl: Int { 128 }
+
   /// Whether the map behaves like one without settings.
   package var isDefault: Bool {
-    replicas == 0 && mode == .replicated && timeToLive == 0 && history == 0 && !limitsMemory && !syncs
+    replicas == 0 && mode == .replicated && timeToLive == 0 && history == 0 && !limitsMemory && !syncs && !isExtended
   }
 
   package init() {}
@@ -110,10 +122,16 @@ extension BeaconWriter {
     u8(UInt8(entry.name.count))
     for byte in entry.name { u8(byte) }
     u16(entry.settings.replicas)
-    u8(entry.settings.mode.rawValue | (entry.settings.limitsMemory ? 0x80 : 0) | (entry.settings.syncs ? 0x40 : 0))
+    let flags: UInt8 = (entry.settings.limitsMemory ? 0x80 : 0) | (entry.settings.syncs ? 0x40 : 0)
+    u8(entry.settings.mode.rawValue | flags | (entry.settings.isExtended ? 0x20 : 0))
     u64(entry.settings.timeToLive)
     u64(entry.settings.history)
     u64(entry.settings.version)
+    if entry.settings.isExtended {
+      u8(entry.settings.isLease ? 1 : 0)
+      u8(entry.settings.readLevel.rawValue)
+      block(entry.settings.cacheControl)
+    }
     guard entry.settings.limitsMemory else { return }
     u8(entry.settings.evicts.map { $0 ? 2 : 1 } ?? 0)
     u64(entry.settings.quota)
@@ -127,12 +145,20 @@ extension BeaconReader {
     var settings = MapSettings()
     settings.replicas = try u16()
     let modeAndFlags = try u8()
-    guard let mode = MapSettings.Mode(rawValue: modeAndFlags & 0x3F) else { throw .malformed }
+    guard let mode = MapSettings.Mode(rawValue: modeAndFlags & 0x1F) else { throw .malformed }
     settings.mode = mode
     settings.syncs = modeAndFlags & 0x40 != 0
     settings.timeToLive = try u64()
     settings.history = try u64()
     settings.version = try u64()
+    if modeAndFlags & 0x20 != 0 {
+      settings.isLease = try flag()
+      guard let level: ReadLevel = ReadLevel(rawValue: try u8()) else { throw .malformed }
+      (settings.readLevel, settings.cacheControl) = (level, try block())
+      guard settings.isExtended, settings.cacheControl.count <= MapSettings.maximumCacheControl else {
+        throw .malformed
+      }
+    }
     if modeAndFlags & 0x80 != 0 {
       settings.evicts = [nil, false, true][try count8(atMost: 2)]
       settings.quota = try u64()

@@ -52,6 +52,9 @@ public enum RecordLayout {
   @inlinable package static var appendMark: UInt8 { 0x03 }
   /// The map's name under which a log is found.
   @inlinable package static var logMark: UInt8 { 0x02 }
+  /// The same of the states of consumer groups, and of their other records.
+  @inlinable package static var groupMark: UInt8 { 0x05 }
+  @inlinable package static var groupPartMark: UInt8 { 0x06 }
   /// In front of the name of a map that is a cache.
   @inlinable package static var cacheMark: UInt8 { 0x01 }
   /// In front of the name of a map whose keys are all in one partition.

@@ -124,9 +124,14 @@ public enum RecordError: Error, Equatable, Sendable {
 
   /// The result of an append to an ordered log: under a map's name that no client writes, one byte.
   @inlinable package var isAppendResult: Bool { mapCount == 1 && map[0] == RecordLayout.appendMark }
+  /// Whether it is in the partition of a log, whatever its own hash: such a result, or a record of a consumer group.
+  @inlinable package var isBesideLog: Bool {
+    mapCount == 1
+      && (map[0] == RecordLayout.appendMark || map[0] == RecordLayout.groupMark || map[0] == RecordLayout.groupPartMark)
+  }
   /// Whether it may be in a partition's log. Messages and what is kept beside them are where their log's name belongs.
   @inlinable @inline(__always) package func mayBelong(to partition: PartitionID) -> Bool {
-    isMessage || isAppendResult || PartitionID(hash: hash) == partition
+    isMessage || isBesideLog || PartitionID(hash: hash) == partition
   }
 
   /// The token of this write, given the partition whose log holds it.

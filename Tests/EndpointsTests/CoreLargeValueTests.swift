@@ -31,7 +31,7 @@ struct CoreLargeValueTests {
     let type = RecordContentType(code: sample.fields.isEmpty ? 0 : ContentType.json)
     sample.value.withUnsafeBytes { RecordHead.append(value: $0, type, to: &record) }
     var text = Array("\"value\":".utf8)
-    if record.withUnsafeBytes({ LogPage.append(RecordView($0.baseAddress!), to: &text) }) {
+    if record.withUnsafeBytes({ MessageJSON.append(RecordView($0.baseAddress!), to: &text) }) {
       text += ",\"base64\":true".utf8
     }
     return text.map { $0 == 10 || $0 == 13 ? 32 : $0 } + "}\n\n".utf8

@@ -4,6 +4,7 @@ import Wire
 
 import struct Engine.Core
 
+@testable import enum Engine.ReplicationMutation
 @testable import Simulator
 @testable import enum Topology.Mutation
 
@@ -14,7 +15,23 @@ import struct Engine.Core
     .recoversFromMassCrash, .recoversWithOperator, .staysReady,
   ]
 
-  static let otherCatchers: [Violation.Invariant] = [.returnsMemory, .completeListings]
+  static let otherCatchers: [Violation.Invariant] = [
+    .returnsMemory, .completeListings, .deliversMessages, .oneWorkerAtATime, .mutualExclusion,
+  ]
+
+  @Test(
+    "planted bugs in groups and locks are caught",
+    arguments: [
+      (nil, nil), (.forgetsDeliveries, .deliversMessages), (.deliversHeldMessages, .oneWorkerAtATime),
+      (.grantsHeldLocks, .mutualExclusion),
+    ] as [(ReplicationMutation?, Violation.Invariant?)])
+  func queues(_ mutation: ReplicationMutation?, _ invariant: Violation.Invariant?) {
+    var (world, run): (World, MixedRun) = cluster([.queues], mutation)
+    world.advance(20_000)
+    world.drainQueue(run)
+    #expect(world.checker.violation?.invariant == invariant)
+    #expect(mutation != nil || run.queues.acknowledgedAt.count > 10)
+  }
 
   @Test("a listing that lacks a confirmed key is caught")
   func incompleteListing() {
@@ -29,9 +46,10 @@ import struct Engine.Core
   }
 
   /// Three ready nodes with some confirmed keys.
-  private func cluster(_ features: Set<Feature> = []) -> (World, MixedRun) {
+  private func cluster(_ features: Set<Feature> = [], _ mutation: ReplicationMutation? = nil) -> (World, MixedRun) {
     var options: SimulationOptions = .mixed(1, with: features, without: Set(Feature.allCases).subtracting(features))
     (options.hosts, options.latecomers) = (3, Deployment.addresses - 3)
+    options.replicationMutation = mutation
     var world: World = World(options, pool: MemoryPool(), trace: false)
     let run: MixedRun = world.mixed!
     world.startMixed(run)

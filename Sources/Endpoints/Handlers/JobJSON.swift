@@ -30,7 +30,7 @@ extension JSONWriter {
     let value = record.value
     guard isText else { return add(name, base64: value.bytes) }
     var text: [UInt8] = []
-    _ = LogPage.append(record, to: &text)
+    _ = MessageJSON.append(record, to: &text)
     add(name, json: text)
   }
 }

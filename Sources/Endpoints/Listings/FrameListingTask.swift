@@ -18,21 +18,20 @@ final class FrameListingTask: RangeClient {
     // Libraries fall back to sequential listings after the error that older nodes give.
     guard isRelayed || context.cluster.permits(.rangeQueries),
       let query: RangeQuery = isRelayed
-        ? try? RangeQuery(decoding: operation.pointee.body) : Self.query(operation.pointee),
+        ? try? RangeQuery(decoding: operation.pointee.body) : Self.query(operation.pointee, context.maps),
       query.scanCursor == nil, !query.isCount || query.order != .hash
     else { throw .badListing }
     reader = RangeReader(query, isRelayed: isRelayed, &context)
   }
 
-  private static func query(_ operation: Operation) -> RangeQuery? {
+  private static func query(_ operation: Operation, _ maps: borrowing MapTable) -> RangeQuery? {
     guard let terms: ListingTerms = ListingTerms(operation.body) else { return nil }
     let listing: FrameListing = operation.options.listing
     var query: RangeQuery = RangeQuery(
       map: Array(UnsafeRawBufferPointer(start: operation.key.map, count: operation.key.mapCount)))
     (query.prefix, query.limit) = (Array(operation.key.name.dropFirst()), Int(listing.keys))
-    (query.showsValues, query.isCount, query.readLevel) = (
-      terms.showsValues, terms.isCount, operation.options.readLevel
-    )
+    (query.showsValues, query.isCount) = (terms.showsValues, terms.isCount)
+    query.readLevel = query.map.withUnsafeBytes { maps.readLevel(of: $0, requested: operation.options.readLevel) }
     query.bytes = 256 << 10
     guard terms.order != .place else {
       query.after = KeyOrder.position(partition: listing.partition, tag: listing.tag)

@@ -80,7 +80,7 @@ struct LogPage {
     appendJSON("{\"data\":[", to: &text)
     for (place, message) in records.enumerated() {
       if place > 0 { text.append(UInt8(ascii: ",")) }
-      _ = LogPage.append(message, to: &text)
+      _ = MessageJSON.append(message, to: &text)
     }
     appendJSON("]}\n", to: &text)
   }
@@ -155,14 +155,7 @@ struct LogPage {
   private func append(_ message: RecordView, isFirst: Bool, to text: inout [UInt8]) {
     appendJSON(isFirst ? "{\"position\":" : ",{\"position\":", to: &text)
     appendJSONInteger(position(of: message), to: &text)
-    appendJSON(",\"time\":", to: &text)
-    appendJSONInteger(message.time, to: &text)
-    if message.contentTypeCode != 0 {
-      appendJSON(",\"type\":", to: &text)
-      LogPage.appendType(message, to: &text)
-    }
-    appendJSON(",\"value\":", to: &text)
-    appendJSON(LogPage.append(message, to: &text) ? ",\"base64\":true}" : "}", to: &text)
+    MessageJSON.appendMembers(of: message, to: &text)
   }
 
   /// An event per message, named by its position, so that a browser goes on behind the last one it saw.
@@ -178,7 +171,7 @@ struct LogPage {
       let value = message.value
       if message.isLarge {
         text.append(largeValue(message), as: .lines)
-      } else if LogPage.isText(value) {
+      } else if MessageJSON.isText(value) {
         appendJSON("data: ", to: &text.bytes)
         LogPage.appendLines(of: value, value.indices, to: &text.bytes)
       } else {
@@ -197,35 +190,5 @@ struct LogPage {
       if isReturn, place + 1 < value.count, value[place + 1] == UInt8(ascii: "\n") { continue }
       if isReturn || byte == UInt8(ascii: "\n") { appendJSON("\ndata: ", to: &text) } else { text.append(byte) }
     }
-  }
-
-  private static func isText(_ value: UnsafeRawBufferPointer) -> Bool {
-    value.isEmpty || Text.isUTF8(value.baseAddress!.assumingMemoryBound(to: UInt8.self), value.count)
-  }
-
-  static func appendType(_ message: RecordView, to text: inout [UInt8]) {
-    let type = message.contentType
-    if let literal = type.literal {
-      return Wire.appendJSONString(UnsafeRawBufferPointer(start: literal, count: Int(type.literalCount)), to: &text)
-    }
-    let name = ContentType.spelling(of: type.code)
-    Wire.appendJSONString(UnsafeRawBufferPointer(start: name.utf8Start, count: name.utf8CodeUnitCount), to: &text)
-  }
-
-  /// Appends a value as JSON: what it is if that is JSON, else a string. Whether that is in Base64.
-  static func append(_ message: RecordView, to text: inout [UInt8]) -> Bool {
-    let value = message.value
-    if message.contentType.code == ContentType.json, (try? JSONValue(validating: value)) != nil {
-      text.append(contentsOf: value)
-      return false
-    }
-    guard !isText(value) else {
-      Wire.appendJSONString(value, to: &text)
-      return false
-    }
-    text.append(UInt8(ascii: "\""))
-    Base64.append(value, to: &text)
-    text.append(UInt8(ascii: "\""))
-    return true
   }
 }

@@ -95,6 +95,18 @@ extension MapMetrics {
     for (name, usage) in sorted { text.add("kvd_map_bytes{map=\"\(name)\"} \(usage.bytes)") }
     text.describe("kvd_map_evicted_total", "counter", "Keys that this node has evicted, for the same maps.")
     for (name, usage) in sorted { text.add("kvd_map_evicted_total{map=\"\(name)\"} \(usage.evictions)") }
+    let figures: [(name: String, help: String, value: (GroupReport) -> UInt64)] = [
+      ("kvd_group_backlog", "Messages that a consumer group has not finished, at the owner of its log.", \.backlog),
+      ("kvd_group_oldest_seconds", "Age of the oldest message in that backlog.", { $0.age / 1000 }),
+      ("kvd_group_dead_letters", "Dead letters of a consumer group.", \.dead),
+    ]
+    for figure in figures {
+      text.describe(figure.name, "gauge", figure.help)
+      for (name, report) in groups where prefixes.isEmpty || prefixes.contains(where: { name.starts(with: $0) }) {
+        let labels: [String] = name.split(separator: 0).map { String(decoding: $0, as: UTF8.self) }
+        text.add("\(figure.name){log=\"\(labels[0])\",group=\"\(labels[1])\"} \(figure.value(report))")
+      }
+    }
     return text.bytes
   }
 }

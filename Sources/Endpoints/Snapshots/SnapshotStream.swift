@@ -18,6 +18,8 @@ final class SnapshotStream {
     case log
     /// A page of its messages.
     case messages
+    /// A chunk of its consumer groups.
+    case groups
   }
 
   enum Kind {
@@ -62,6 +64,8 @@ final class SnapshotStream {
   private var hasMessages = false
   private var lastMessage: UInt64?
   private var logBase: UInt64 = 0
+  /// Where its consumer groups continue; nil if it has no more.
+  private(set) var groupCursor: [UInt8]?
   /// Bytes that are still to follow what was written last: the end of a long value's block, and of a chunk.
   var owed: [UInt8] = []
   /// When the next question may be asked (monotonic nanoseconds).
@@ -81,6 +85,7 @@ final class SnapshotStream {
     if !bareRecords.isEmpty { return .value }
     if partition == partitionCount { return nil }
     if hasMessages { return .messages }
+    if groupCursor != nil { return .groups }
     if !isBehindKeys { return .keys }
     if needsChanges { return .changes }
     return kind == .final && nextResult != nil ? .results : .log
@@ -188,6 +193,7 @@ final class SnapshotStream {
 
   /// Leaves the current partition.
   func nextPartition() {
+    groupCursor = nil
     partition += 1
     beginKeys()
     (log, restarts, hasMessages, bareRecords, nextResult) = (LogPiece(name: []), 0, false, [], 0)
@@ -202,7 +208,7 @@ final class SnapshotStream {
     }
     guard let piece = LogPiece(UnsafeRawBufferPointer(rebasing: page[PartitionPage.count...])) else { return false }
     log = piece
-    (hasMessages, lastMessage) = (true, nil)
+    (hasMessages, lastMessage, groupCursor) = (true, nil, piece.hasGroups ? [] : nil)
     return true
   }
 
@@ -229,6 +235,17 @@ final class SnapshotStream {
     lastMessage = last
     (log.position, log.count, log.records) = (page.next - page.count, Int(page.count), records)
     hasMessages = page.count > 0 && page.next <= last
+    return true
+  }
+
+  /// Takes a chunk of groups, which becomes that of `log`; false if it isn't one.
+  func take(groups page: UnsafeRawBufferPointer) -> Bool {
+    let rest: Swift.Slice<UnsafeRawBufferPointer> = page.dropFirst(PartitionPage.count)
+    guard let length: Int = rest.first.map(Int.init), rest.count > 1 + length else { return false }
+    log.removeMessages()
+    (groupCursor, log.groupChunk) = (
+      length > 0 ? Array(rest.dropFirst().prefix(length)) : nil, Array(rest.dropFirst(1 + length))
+    )
     return true
   }
 

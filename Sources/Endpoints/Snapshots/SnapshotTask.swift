@@ -157,12 +157,13 @@ final class SnapshotTask: HTTPTask, RequestTask {
   private func read(_ request: SnapshotStream.Question, _ context: inout some TaskHost) -> OperationResult? {
     let none = UnsafeRawBufferPointer(start: nil, count: 0)
     switch request {
-    case .keys, .changes, .results, .log:
+    case .keys, .changes, .results, .log, .groups:
       let key =
         switch request {
         case .changes: [Keyspace.changesMark] + Array("\(snapshot.known!)".utf8)
         case .results: [PartitionPage.resultsMark] + Array("\(snapshot.nextResult!)".utf8)
         case .log: [Keyspace.logsMark] + snapshot.log.name
+        case .groups: [PartitionPage.groupsMark] + snapshot.log.name + [UInt8(ascii: " ")] + snapshot.groupCursor!
         default: [snapshot.keysMark]
         }
       return key.withUnsafeBytes { key in
@@ -241,8 +242,10 @@ final class SnapshotTask: HTTPTask, RequestTask {
       }
     case .results: guard snapshot.take(results: result.value, to: &text) else { return false }
     case .log: return snapshot.take(log: result.value)
-    case .messages:
-      guard snapshot.take(messages: result.value) else { return false }
+    case .messages, .groups:
+      guard request == .groups ? snapshot.take(groups: result.value) : snapshot.take(messages: result.value) else {
+        return false
+      }
       snapshot.writer.append(log: snapshot.log, to: &text)
     case .value:
       let isWritten = result.status == .notFound || writeValue(result, connection, isHere: isHere, &context)

@@ -75,6 +75,7 @@ struct BatchRequest {
         var given = BatchOperation(options: options)
         try given.read(from: &reader, scratch: &context.turn.scratch)
         try Self.fill(&items[index], from: given, connection, access, keyLimit: limits.key, &context)
+        if context.maps.affectsReads, !isAtomic { context.maps.raiseReadLevel(of: &items[index].operation) }
       } catch {
         guard (try? JSONValue(validating: body)) != nil else { throw .batchNotJSON }
         throw index < limits.batchOperations ? context.turn.problem(error, inOperation: index) : .tooManyOperations

@@ -69,6 +69,7 @@ struct CatalogPage {
       json.add("first", log.first)
       json.add("last", log.last)
       json.add("keep", json: log.settings.limitsJSON)
+      if log.groups > 0 { json.add("groups", log.groups) }
     }
   }
 

@@ -50,6 +50,10 @@ final class MapSettingsTask: RequestTask {
     guard settings.mode == .replicated || !map.isEmpty else {
       throw Problem(.invalid, "The default map's mode cannot be changed. Use a named map.")
     }
+    guard !settings.affectsReads || !map.isEmpty else {
+      throw Problem(.invalid, "The default map does not support read and cache-control. Use a named map.")
+    }
+    guard !settings.isExtended || context.cluster.permits(.leases) else { throw .needs(.leases) }
     guard settings.mode != .atomic || context.cluster.permits(.atomicBatches) else {
       throw .needs(.atomicBatches)
     }

@@ -43,14 +43,14 @@ struct WatchPiece {
     if record.isPut, showsValue {
       if record.contentType.code != 0 {
         appendJSON(",\"type\":", to: &text.bytes)
-        LogPage.appendType(record, to: &text.bytes)
+        MessageJSON.appendType(record, to: &text.bytes)
       }
       appendJSON(",\"value\":", to: &text.bytes)
       if record.isLarge {
         text.append(LargeValues.value(of: record, in: partition, isInLog: false, &context), as: .json)
       } else {
         let start = text.bytes.count
-        if LogPage.append(record, to: &text.bytes) { appendJSON(",\"base64\":true", to: &text.bytes) }
+        if MessageJSON.append(record, to: &text.bytes) { appendJSON(",\"base64\":true", to: &text.bytes) }
         WatchPiece.joinLines(&text.bytes, from: start)
       }
     }

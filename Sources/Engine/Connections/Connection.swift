@@ -43,6 +43,8 @@ package struct Connection {
   var hasEnded = false
   /// The client has closed the connection or its sending half, though not all its input may have been read.
   package var hasHungUp = false
+  /// Whether its client may not read a late response.
+  package var isClosing: Bool { hasHungUp || hasEnded || state != .open }
   var isPaused = false
   /// Has output to flush at the end of this turn.
   var isDirty = false

@@ -34,7 +34,7 @@ struct PeerState {
   var hasUpgradeMarker = false
   static var upgradeMarkerID: UInt64 { .max }
   /// A bit for each operation that the other side may do, whatever its map; see `Core.check`.
-  var permitted = UInt32.max
+  var permitted = UInt64.max
   /// Which node, if it is one.
   var node = NodeID.none
   /// The numbers that it gave the connection, and that this node did.

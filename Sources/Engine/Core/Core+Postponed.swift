@@ -17,6 +17,11 @@ extension Core {
     if tasks.areInUse { endpoints.serveWorkers(&self) }
     // Whoever waits still has nothing to hear of: its time may be over.
     if operations.readers.hasWoken { retryWoken() }
+    if operations.lines.hasChanges {
+      for token in operations.lines.advance(&operations.postponed, keyspace, shard) {
+        complete(token, OperationResult(status: .accepted))
+      }
+    }
     if operations.postponed.count > 0 { expirePostponed() }
     if !operations.queue.isOpen { retryHeld() }
     if !operations.readers.awaitingRevision.isEmpty {

@@ -26,7 +26,7 @@ extension AccessState {
     _ kind: OperationKind, _ map: UnsafeRawBufferPointer, _ connection: UnsafeMutablePointer<Connection>,
     _ peer: UnsafeMutablePointer<PeerState>, key: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer?
   ) throws(Problem) {
-    if peer.pointee.permitted &>> UInt32(kind.rawValue) & 1 == 0 { try checkSlowly(kind, map, connection, key, body) }
+    if peer.pointee.permitted &>> UInt64(kind.rawValue) & 1 == 0 { try checkSlowly(kind, map, connection, key, body) }
   }
 
   @inline(never)
@@ -59,14 +59,14 @@ extension OperationKind {
   /// What doing it takes.
   package var role: AccessRole {
     switch self {
-    case .setLog, .restoreLog, .setMapSettings, .deleteKeys: .admin
+    case .setLog, .restoreLog, .setMapSettings, .deleteKeys, .setGroup: .admin
     default: isWrite || concernsJobs ? .write : .read
     }
   }
 
   /// A bit for each kind that a token permits whatever the map.
-  static func permitted(by grant: AccessGrant) -> UInt32 {
+  static func permitted(by grant: AccessGrant) -> UInt64 {
     guard grant.prefixes.isEmpty else { return 0 }
-    return allCases.reduce(0) { $1.role <= grant.role ? $0 | 1 << UInt32($1.rawValue) : $0 }
+    return allCases.reduce(0) { $1.role <= grant.role ? $0 | 1 << UInt64($1.rawValue) : $0 }
   }
 }

@@ -92,6 +92,7 @@ extension Core {
     } catch {
       return refuse(operation: operation, entry.pointee, error)
     }
+    if keyspace.maps.affectsReads { keyspace.maps.raiseReadLevel(of: operation) }
     let owner = destination(of: operation)
     entry.pointee.core = Int32(truncatingIfNeeded: owner)
     let fetch = frames.fetches + frames.count
@@ -230,6 +231,7 @@ extension Core {
       ? startTask(operation, entry)
       : submit(operation, at: place, over: connection) { $0.wait(operation, entry, connection) }
     guard var result = immediate else { return }
+    if operation.pointee.isStaged, Operation.needsTask(operation) { shard.discard(operation.pointee.staged!) }
     if operation.pointee.kind == .get { result.wrapInRecord(operation.pointee.key, &shard.turn.scratch) }
     if result.isCopiedRead(operation.pointee.kind, pin: .none),
       !connections.hasCapacity(forResponse: result.value.count, limit: limits.collectedBytes)
@@ -249,7 +251,7 @@ extension Core {
     let number = connection.pointee.peer!.pointee.pending.add(
       entry.pointee.id, isWrite: kind.isWrite, operationsBefore: entry.pointee.operationsBefore, now: monotonic)
     connection.pointee.output.gaps += 1
-    let isLongPoll = operation.pointee.mayLongPoll && !kind.isWrite
+    let isLongPoll = operation.pointee.mayLongPoll && (!kind.isWrite || operation.pointee.isWaitingWrite)
     if kind.fillsWindow, !isLongPoll {
       connections.windows.begin(&connection.pointee.peer!.pointee.window, valueBytes: operation.pointee.body.count)
     }

@@ -135,7 +135,8 @@ extension Core {
     _ reply: ResultView, _ request: UnsafeMutablePointer<LinkFrame>, _ link: UnsafeMutablePointer<Link>
   ) -> Bool {
     let entry = request.pointee.entries[reply.index]
-    guard let body = reply.bodyKind, reply.status >= 200, HTTPStatus(rawValue: UInt16(reply.status)) != nil
+    guard let body = reply.bodyKind, reply.status >= 200,
+      HTTPStatus(rawValue: Status(rawValue: UInt16(reply.status)).code) != nil
     else { return false }
     if reply.status == Status.wrongOwner.rawValue {
       tryAgain(entry, of: request, version: reply.revision.offset.rawValue)

@@ -27,6 +27,7 @@ extension Core {
     case .committed(let partition): wakeReaders(partition)
     case .ownerChanged(let partition): operations.readers.wakeAll(of: partition)
     case .ownersChanged:
+      operations.lines.noteOwnersChanged()
       resetFeed()
       moveJobs()
     case .granted(let section, let slot): receiveGrant(section, from: slot)
@@ -75,9 +76,10 @@ extension Core {
     for position in 0..<replicator.activeCount {
       let slot = replicator.activeSlot(position)
       let hasFrame = replicator.hasFrame(for: slot)
-      let isLinkBusy = hasFrame && isLinkBusy(slot)
+      let connection = hasFrame ? connection(to: slot) : nil
+      let isLinkBusy = hasFrame && isLinkBusy(slot, connection)
       let isDue = isLinkBusy || hasFrame && replicator.isFrameAwaited(by: MemberSlot(slot))
-      if isDue, links.cork.holds(framesFor: connection(to: slot)) { continue }
+      if isDue, links.cork.holds(framesFor: connection) { continue }
       replicator.endFrame(to: slot, isLinkBusy: isLinkBusy, &shard)
     }
     replicator.pruneActiveSlots()
@@ -107,8 +109,8 @@ extension Core {
   }
 
   /// Whether something else goes to a member at the end of this turn.
-  private func isLinkBusy(_ slot: Int) -> Bool {
-    guard let connection = connection(to: slot) else { return true }
+  private func isLinkBusy(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>?) -> Bool {
+    guard let connection else { return true }
     return connection.pointee.isDirty || !links[shard.cluster.routes.linkOfSlot[slot]].pointee.queue.isEmpty
   }
 

@@ -71,9 +71,12 @@ extension ReplyWriter {
     } else if body.count > 0 {
       kind = .value
     }
-    if result.timeToLive > 0 && (kind == .value || kind == .nothing) {
+    // Released clients expect no time to live from an increment.
+    if result.timeToLive > 0,
+      operation == .increment ? connection.pointee.peer!.pointee.isNode : kind == .value || kind == .nothing
+    {
       kind = .mortalValue
-      body = mortal(result, &connections, &shard)
+      body = mortal(body, result.timeToLive, &shard)
     }
     var revision = result.hasRevision ? result.revision : FrameRevision.absent
     if result.form == .currentRecord, !connection.pointee.peer.unsafelyUnwrapped.pointee.isNode {
@@ -128,13 +131,13 @@ extension ReplyWriter {
 
   /// Returns the value prefixed with its remaining time to live.
   @inline(never)
-  private mutating func mortal(_ result: OperationResult, _ connections: inout Connections, _ shard: inout Shard)
+  private func mortal(_ value: UnsafeRawBufferPointer, _ timeToLive: UInt64, _ shard: inout Shard)
     -> UnsafeRawBufferPointer
   {
-    let buffer = shard.turn.scratch.take(8 + result.value.count)
-    buffer.storeBytes(of: result.timeToLive.littleEndian, as: UInt64.self)
-    if let value = result.value.baseAddress { (buffer + 8).copyMemory(from: value, byteCount: result.value.count) }
-    return UnsafeRawBufferPointer(start: buffer, count: 8 + result.value.count)
+    let buffer = shard.turn.scratch.take(8 + value.count)
+    buffer.storeBytes(of: timeToLive.littleEndian, as: UInt64.self)
+    if let start = value.baseAddress { (buffer + 8).copyMemory(from: start, byteCount: value.count) }
+    return UnsafeRawBufferPointer(start: buffer, count: 8 + value.count)
   }
 
   /// Whether a record's value is sent from the log instead of being copied.

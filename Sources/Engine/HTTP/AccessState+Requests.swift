@@ -1,5 +1,6 @@
 import Basics
 import ServerWire
+import Wire
 
 // Who may do what. Requests are checked once, where their client is; other cores and nodes trust what is sent on.
 //
@@ -139,13 +140,15 @@ extension AccessState {
     var (expiry, isCookie) = (UInt64.max, false)
     if let token = Self.bearerToken(shown) {
       grant = table.grant(for: token)
+    } else if let found: AccessGrant = Self.basicPassword(shown)?.withUnsafeBytes(table.grant(for:)) {
+      grant = found
     } else {
       // What else is in Authorization may be the password of a proxy. The cookie is for the dashboard's requests: a
       // page that somebody stored here isn't shown with it, as it would have the visitor's rights. The same goes for
       // pages of other origins, to whose requests a browser adds the cookie.
       guard !head.pointee.isNavigation(bytes), !RequestHead.isPresent(head.pointee.origin) || isOwn(head, bytes),
         let cookie = Self.cookieValue(head, bytes)
-      else { throw .noToken }
+      else { throw Self.basicPassword(shown) == nil || head.pointee.isNavigation(bytes) ? .noToken : .unknownToken }
       if let known, known.pointee.isCookie, now < known.pointee.expiry, known.pointee.isOf(cookie) { return }
       (shown, isCookie) = (cookie, true)
       if let session = Session(cookie) {
@@ -177,6 +180,17 @@ extension AccessState {
     else { return nil }
     let token = field[scheme.utf8CodeUnitCount...].drop { $0 == UInt8(ascii: " ") }
     return token.isEmpty ? nil : UnsafeRawBufferPointer(rebasing: token)
+  }
+
+  /// The password of `Authorization: Basic` (RFC 7617). No response asks for one, since browsers would then send it
+  /// with every request.
+  private static func basicPassword(_ field: UnsafeRawBufferPointer) -> [UInt8]? {
+    guard UnsafeRawBufferPointer(rebasing: field.prefix(6)).equalsIgnoringCase("basic ") else { return nil }
+    var text: [UInt8] = Array(field.dropFirst(6).drop { $0 == UInt8(ascii: " ") })
+    guard let count: Int = Base64.decode(&text, text.count),
+      let colon: Int = text[..<count].firstIndex(of: UInt8(ascii: ":")), colon + 1 < count
+    else { return nil }
+    return Array(text[colon + 1..<count])
   }
 
   /// What the cookie with a token is called.

@@ -63,7 +63,15 @@ extension Core {
     }
     if operation.pointee.hasOptions {
       if operation.pointee.kind == .send { return dispatchSend(connection, head, bytes, body) }
+      if operation.pointee.isWaitingWrite { return dispatchTask(head, bytes, body) }
       Fingerprint.assign(to: operation)
+    }
+    if head.pointee.hasRange || keyspace.maps.affectsReads {
+      keyspace.maps.raiseReadLevel(of: operation)
+      if operation.pointee.kind == .get, head.pointee.hasRange || !keyspace.maps.settings(of: map).cacheControl.isEmpty
+      {
+        return dispatchTask(head, bytes, body)
+      }
     }
     request.pointee.route = operation.pointee.kind.route
     var core = destination(of: operation)
@@ -225,7 +233,8 @@ extension OperationKind {
     case .list, .readChanges, .listValues, .readPartition: .list
     case .lost, .readRing, .summarize: .status
     case .readMapSettings, .setMapSettings, .deleteKeys: .settings
-    case .appendMessage, .readMessages, .setLog, .restoreLog: .log
+    case .appendMessage, .readMessages, .setLog, .restoreLog, .takeMessages, .updateMessages, .readGroups, .setGroup:
+      .log
     }
   }
 }

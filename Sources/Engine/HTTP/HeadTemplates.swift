@@ -78,6 +78,6 @@ extension RequestHead {
   var isPlain: Bool {
     (method == .put || (method == .get && contentLength == 0)) && http11 && keepAlive && !chunked && !expectContinue
       && !hasQuery && !pathHasEscapes && !RequestHead.isPresent(ifMatch) && !RequestHead.isPresent(ifNoneMatch)
-      && !RequestHead.isPresent(idempotencyKey) && unserved.isNone && !wantsOld
+      && !RequestHead.isPresent(idempotencyKey) && unserved.isNone && !wantsOld && !hasRange
   }
 }

@@ -12,7 +12,7 @@ package enum KeyRequest {
     key: UnsafeRawBufferPointer,
     maps: borrowing MapTable, into operation: UnsafeMutablePointer<Operation>, _ shard: inout Shard
   ) throws(Problem) {
-    if !head.pointee.unserved.isNone { throw Problem(head.pointee.unserved) }
+
     operation.pointee.hasOptions = false
     operation.pointee.isRelayed = false
     operation.pointee.staged = nil
@@ -41,6 +41,7 @@ package enum KeyRequest {
       try prepareOptions(head, bytes, operation, &shard)
     }
     if operation.pointee.kind == .mergePatch { try preparePatch(head, bytes, operation) }
+    if !head.pointee.unserved.isNone { try storeEncoding(head, bytes, operation, &shard) }
   }
 
   /// Reads the most common query, `ttl=DURATION` of a put. Returns false for any other.
@@ -320,7 +321,9 @@ package enum KeyRequest {
     throws(Problem)
   {
     // These share fields with other parameters, so they are applied last, whatever the order of the query.
-    if let wait = words.wait {
+    if let wait = words.wait, operation.pointee.kind == .put {
+      operation.pointee.options.range = WriteWait(milliseconds: UInt64(wait)).range
+    } else if let wait = words.wait {
       operation.pointee.options.timeout = wait
       operation.pointee.options.range = FrameRange()
       // Long polls go to the owner, which sees changes first.

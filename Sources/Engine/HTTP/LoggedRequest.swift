@@ -47,7 +47,7 @@ extension JSONWriter {
   /// The last fields of a request's log line.
   mutating func add(_ result: OperationResult, _ route: Route, on connection: ConnectionID) {
     add("route", route.name.description)
-    add("status", result.status.rawValue)
+    add("status", result.status.code)
     add("bytes", result.value.count)
     if result.hasRevision { add("revision", result.revision) }
     add("connection", connection.index)

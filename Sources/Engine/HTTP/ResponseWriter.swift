@@ -49,6 +49,7 @@ extension ResponseWriter {
   /// Writes a response into its gap, unless the connection is gone.
   mutating func fill(
     _ gap: UnsafeMutablePointer<Chunk>, of id: ConnectionID, with given: OperationResult, pin: Pin,
+    fields: UnsafeRawBufferPointer? = nil,
     _ connections: inout Connections, _ shard: inout Shard
   ) {
     var result = given
@@ -72,7 +73,7 @@ extension ResponseWriter {
       let count = plainHead.writeStored(isNew: result.status == .created, revision: result.revision, to: gap.bytes)
       connections.advance(connection, gap, count)
     } else {
-      write(connection, gap, style, result, pin: pin, &connections, &shard)
+      write(connection, gap, style, result, pin: pin, fields: fields, &connections, &shard)
     }
     shard.metrics.answered(
       style.route, result.status, nanoseconds: style.isLongPoll ? 0 : shard.monotonic &- style.started)
@@ -104,15 +105,17 @@ extension ResponseWriter {
   @inline(__always)
   private mutating func write(
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ style: PendingResponse,
-    _ given: OperationResult, pin: Pin, _ connections: inout Connections, _ shard: inout Shard
+    _ given: OperationResult, pin: Pin, fields: UnsafeRawBufferPointer? = nil, _ connections: inout Connections,
+    _ shard: inout Shard
   ) {
     var result = given
     if result.status.isError && !result.showsValue {
-      writeProblem(connection, chunk, style, result, &connections, &shard)
+      writeProblem(connection, chunk, style, result, fields, &connections, &shard)
       return connections.release(pin, of: result.value, &shard)
     }
     if result.form.isRecord { result.unwrapRecord(now: shard.wall) }
     var head = ResponseHead(HTTPStatus(result.status))
+    head.valueFields = fields
     head.keepAlive = style.keepAlive
     head.http10 = style.isHTTP10
     if result.locationCount > 0 {
@@ -171,7 +174,7 @@ extension ResponseWriter {
   @inline(never)
   private mutating func writeProblem(
     _ connection: UnsafeMutablePointer<Connection>, _ chunk: UnsafeMutablePointer<Chunk>, _ style: PendingResponse,
-    _ result: OperationResult, _ connections: inout Connections, _ shard: inout Shard
+    _ result: OperationResult, _ fields: UnsafeRawBufferPointer?, _ connections: inout Connections, _ shard: inout Shard
   ) {
     let status = HTTPStatus(result.status)
     var given = result.message.isEmpty ? OperationResult(ResponseWriter.noReason).message : result.message
@@ -187,6 +190,8 @@ extension ResponseWriter {
       let bodyCount = ProblemDetails.write(status, detail: text, count, into: buffer.baseAddress!)
       var head = ResponseHead(status)
       head.contentLength = bodyCount
+      head.valueFields = fields
+      if result.timeToLive > 0 { head.ttlMilliseconds = Int64(result.timeToLive) }
       head.contentType = ContentType.problem
       head.keepAlive = style.keepAlive
       head.http10 = style.isHTTP10
@@ -197,7 +202,8 @@ extension ResponseWriter {
       if result.isReplayed { head.extra = ResponseWriter.replayed }
       if status == .unauthorized { head.extra = AccessState.challenge(for: result.problem) }
       head.isShared = style.isShared
-      if status == .serviceUnavailable || status == .tooManyRequests { head.retryAfter = 1 }
+      if result.status.isHandlers { head.extra = "Kvd-Handler: true\r\n" }
+      if result.status == .unavailable || result.status == .tooManyRequests { head.retryAfter = 1 }
       let needed = ResponseHead.maximumCount + ResponseHead.sharedCount + bodyCount
       let target = chunk.room >= needed ? chunk : connections.reserve(connection, needed)
       let start = target.bytes + Int(target.pointee.count)
@@ -253,5 +259,5 @@ extension OperationResult {
 
 extension HTTPStatus {
   /// The HTTP status of an operation's status.
-  @inline(__always) init(_ status: Status) { self = HTTPStatus(rawValue: status.rawValue) ?? .internalServerError }
+  @inline(__always) init(_ status: Status) { self = HTTPStatus(rawValue: status.code) ?? .internalServerError }
 }

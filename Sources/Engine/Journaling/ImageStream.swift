@@ -80,7 +80,7 @@ struct ImageStream {
     for index in 0..<records.count {
       let record = records[index]
       if record.offset <= origin {
-        if index + 8 < records.count, records[index + 8].isPut, !records[index + 8].isAppendResult {
+        if index + 8 < records.count, records[index + 8].isPut, !records[index + 8].isBesideLog {
           shard.store.prefetchHome(of: records[index + 8].hash)
         }
         guard shard.store.isNeeded(record, of: id) else { continue }

@@ -133,7 +133,9 @@ struct AtomicBatch {
 
 extension Operation {
   /// Whether a write may need memory: it is neither a deletion nor an atomic batch that only reads and deletes.
-  @inline(__always) var storesValues: Bool { kind == .batch ? batchStoresValues : kind != .delete }
+  @inline(__always) var storesValues: Bool {
+    kind == .batch ? batchStoresValues : kind != .delete && !kind.concernsGroup
+  }
 
   private var batchStoresValues: Bool {
     guard OperationView.count(in: body) != nil else { return true }

@@ -154,7 +154,7 @@ package struct BatchResults {
   @inline(always)
   private mutating func write(_ head: Head, to start: UnsafeMutablePointer<UInt8>) -> UnsafeMutablePointer<UInt8> {
     var end = start + Text.write("{\"status\":", to: start)
-    end += Text.writeDecimal(UInt64(head.status.rawValue), to: end)
+    end += Text.writeDecimal(UInt64(head.status.code), to: end)
     if head.staleness != .none {
       end += Text.write(",\"stale\":\"", to: end)
       end += Text.write(head.staleness.word, to: end)

@@ -7,6 +7,8 @@ enum ConditionFailure {
   case malformed
   /// If-Match, of a key that has no value or another revision.
   case missing, changed
+  /// If-Match names the current revision, but with `W/`.
+  case weak
   /// If-None-Match names the current revision.
   case excluded
 
@@ -15,6 +17,8 @@ enum ConditionFailure {
     case .malformed: .badEntityTags
     case .missing: .nothingToMatch
     case .changed: .preconditionFailed
+    case .weak:
+      Problem(.conditionFailed, "If-Match has a weak ETag, probably from a proxy that compresses. Send it without W/.")
     case .excluded: .hasValue
     }
   }
@@ -29,6 +33,7 @@ extension OperationOptions {
       guard let matches = EntityTagCondition.matches(ifMatch.bytes, current: current, weak: false) else {
         return .malformed
       }
+      if !matches, EntityTagCondition.matches(ifMatch.bytes, current: current, weak: true) == true { return .weak }
       if !matches { return current == nil ? .missing : .changed }
     }
     guard !ifNoneMatch.isEmpty else { return nil }

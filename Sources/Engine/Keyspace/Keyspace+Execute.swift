@@ -32,7 +32,7 @@ extension Keyspace {
     result.contentType = record.contentType
     result.value = record.value
     let expiry = record.expiry
-    if expiry != 0 { result.timeToLive = expiry &- shard.wall }
+    if expiry != 0 { result.timeToLive = expiry > shard.wall ? expiry &- shard.wall : 1 }
     return result
   }
 
@@ -89,18 +89,20 @@ extension Keyspace {
     if operation.pointee.kind == .restoreRecords { return restoreRecords(operation, &shard) }
     let isRepeatable =
       operation.pointee.options.idempotencyKey.count > 0 && isWrite && operation.pointee.kind != .appendMessage
+      && operation.pointee.kind != .takeMessages
     if isRepeatable, let first = firstResult(of: operation, &shard) { return discardStaged(operation, first, &shard) }
     if isRepeatable, !hasCapacityForResult(in: partition, shard) {
       shard.metrics.count(.overloaded)
       return discardStaged(operation, OperationResult(.tooManyResults), &shard)
     }
     let result = executeChecked(operation, &shard)
-    if isRepeatable && !result.status.isServerError { remember(result, of: operation, &shard) }
+    let isInterim: Bool = operation.pointee.kind == .setGroup && result.status == .accepted
+    if isRepeatable, !result.status.isServerError, !isInterim { remember(result, of: operation, &shard) }
     return result
   }
 
   /// Returns the saved result of an earlier write with the same idempotency key; nil if there is no valid one.
-  private mutating func firstResult(of operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult? {
+  mutating func firstResult(of operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult? {
     guard
       let first = results.find(
         operation.pointee.options.idempotencyKey, operation.pointee.key.partition,
@@ -142,6 +144,11 @@ extension Keyspace {
       result.value = UnsafeRawBufferPointer(start: nil, count: 0)
       return result
     case let failure?: return discardStaged(operation, OperationResult(failure.problem), &shard)
+    }
+    if kind == .get, operation.pointee.isRelayed, let current,
+      let range: ByteRange = operation.pointee.options.bounds.flatMap(ByteRange.init)
+    {
+      return range.cut(found(current, partition, shard), &shard.turn.scratch)
     }
     if let current, returnsOld, kind != .touch { return executeReturningOld(current, operation, &shard) }
     return executeUnconditionally(operation, current: current, &shard)
@@ -194,6 +201,9 @@ extension Keyspace {
   @inline(never)
   private mutating func executeRare(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let key = operation.pointee.key
+    if operation.pointee.kind.interpretsValue, lookUp(key, shard)?.contentType.isEncoded == true {
+      return OperationResult(.encodedValue)
+    }
     switch operation.pointee.kind {
     case .get, .put: preconditionFailure("handled by its own path")
     case .delete:
@@ -209,13 +219,19 @@ extension Keyspace {
       result.hasRevision = true
       result.revision = revision
       return result
-    case .increment: return increment(operation, &shard)
+    case .increment:
+      var result: OperationResult = increment(operation, &shard)
+      if result.status.isSuccess || result.status == .conflict, let record: RecordView = lookUp(key, shard) {
+        result.timeToLive = found(record, key.partition, shard).timeToLive
+      }
+      return result
     case .append: return append(operation, &shard)
     case .pointerGet: return pointerGet(operation, &shard)
     case .list, .listValues: return list(operation, &shard)
     case .batch: return executeAtomically(operation, &shard)
     case .lost: preconditionFailure("the replicator has the ledger")
     case .appendMessage, .readMessages, .setLog: return executeOnLog(operation, &shard)
+    case .takeMessages, .updateMessages, .readGroups, .setGroup: return executeOnGroup(operation, &shard)
     case .readChanges, .readRing: return OperationResult(.badChanges)
     case .readPartition: return readPartition(operation, &shard)
     case .summarize: return summarize(operation, &shard)

@@ -6,7 +6,8 @@ extension Keyspace {
   mutating func applyAnswer(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let answer = JobAnswer(operation.pointee.body)!
     let key = operation.pointee.key
-    let status = Status(rawValue: answer.status)
+    var status = Status(rawValue: answer.senderStatus)
+    if status.isHandlers, !shard.cluster.permits(.standardHTTP) { status = .internalError }
     guard !status.isError else {
       var result = OperationResult(Problem(status))
       result.value = Keyspace.message(answer.reply.value)

@@ -41,6 +41,9 @@ extension Keyspace {
       resultKey = KeyRef.append(name, to: key)
       if let known = appended(resultKey!, operation, count: count, settings, &shard) { return known }
     }
+    if settings.groups != .absent, isQueueFull(key, settings, adding: count, bytes: body.count, shard) {
+      return OperationResult(.queueFull)
+    }
     guard shard.store.hasRoomForMessages(count, bytes: body.count, name: key.keyCount, time: shard.wall) else {
       return OperationResult(.logFull)
     }
@@ -215,6 +218,9 @@ extension Keyspace {
       }
     }
     do {
+      if isRemoval, settings.groups != .absent, try !deleteGroups(of: key, &shard) {
+        return OperationResult(.deletingGroups)
+      }
       if !isRemoval, case let created = try createLog(key, &shard) {
         (settings.first, settings.base) = (created.first, created.base)
       }
@@ -246,12 +252,15 @@ extension Keyspace {
   /// Advances the log's first position to enforce its limits, if enough messages are dropped to justify a record.
   mutating func trim(_ key: KeyRef, _ old: LogSettings, _ shard: inout Shard) {
     guard let log = shard.store.messageLog(key.name, in: key.partition) else { return }
-    var first = shard.store.firstKept(log, old, end: log.pointee.end, now: shard.wall)
+    var limits: LogSettings = old
+    limits.groups = .absent
+    var first = shard.store.firstKept(log, limits, end: log.pointee.end, now: shard.wall)
     if old.bytes > 0, log.pointee.bytes > Int(clamping: old.bytes) {
       let surplus = log.pointee.bytes - Int(clamping: old.bytes)
       let average = max(1, log.pointee.bytes / max(1, log.pointee.count))
       first = max(first, min(log.pointee.first + UInt64(surplus / average) + 1, log.pointee.end - 1))
     }
+    if old.groups != .absent { first = firstNeeded(of: key, log, old, limited: first, shard) }
     guard first >= old.first + log.pointee.trimStep else { return }
     var settings = old
     settings.first = first

@@ -16,6 +16,9 @@ package struct PartitionPage {
   /// Replaces `Keyspace.keysMark` to read saved results of idempotent writes, starting at the number that follows.
   package static var resultsMark: UInt8 { UInt8(ascii: "#") }
 
+  /// Replaces `Keyspace.keysMark` to read a chunk of groups. The log's name, a space and a cursor follow. The result
+  /// has the length of the next cursor in a byte, that cursor, and the chunk.
+  package static var groupsMark: UInt8 { UInt8(ascii: "&") }
   /// The number of tags. A request for keys may name one after its mark, before which the page ends.
   package static var tagCount: UInt32 { 1 << TableLayout.tagBits }
 
@@ -85,6 +88,12 @@ extension Keyspace {
     let number = text.isEmpty ? nil : Text.parseDecimal(text.baseAddress!, text.count)
     switch key[0] {
     case Keyspace.logsMark: readLog(behind: rest, &page, into: &bytes, &shard)
+    case PartitionPage.groupsMark:
+      let log: KeyRef = .log(UnsafeRawBufferPointer(rebasing: rest.prefix { $0 != UInt8(ascii: " ") }))
+      guard log.partition.rawValue == slice.partition else { return OperationResult(.badChanges) }
+      let (chunk, next): ([UInt8], [UInt8]?) = GroupArchive.read(
+        log, at: Array(rest.dropFirst(log.keyCount)), shard.store)
+      bytes += [UInt8(next?.count ?? 0)] + (next ?? []) + chunk
     case Keyspace.changesMark, PartitionPage.resultsMark:
       guard let known = number else { return OperationResult(.badChanges) }
       if key[0] == Keyspace.changesMark {
@@ -121,7 +130,7 @@ extension Keyspace {
           name: record.map, key: record.key, value: record.value, record.contentType, expiry: record.expiry, to: &bytes)
         page.listing.keys += 1
       }
-      guard !record.isAppendResult, !record.isLogSettings, isListed(record, in: id, shard) else { continue }
+      guard !record.isBesideLog, !record.isLogSettings, isListed(record, in: id, shard) else { continue }
       let hasValue = append(record, withValue: true, to: &bytes, &shard)
       isWhole = isWhole && hasValue
       page.listing.keys += 1
@@ -181,6 +190,7 @@ extension Keyspace {
     var chunk = LogPiece(name: name)
     chunk.position = settings.first - settings.base
     chunk.limits = (settings.messages, settings.age, settings.bytes)
+    chunk.hasGroups = settings.groups != .absent
     bytes += chunk.bytes
     page.listing.keys = 1
   }

@@ -10,12 +10,22 @@ extension Keyspace {
   mutating func restoreLog(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     guard shard.cluster.permits(.snapshots) else { return OperationResult(.needs(.snapshots)) }
     guard let chunk = LogPiece(operation.pointee.body) else { return OperationResult(.badLogPiece) }
+    guard !chunk.hasGroups && chunk.groupChunk.isEmpty || shard.cluster.permits(.queues) else {
+      return OperationResult(.needs(.queues))
+    }
     let key = operation.pointee.key
     guard shard.store.hasRoomForMessages(chunk.count, bytes: chunk.records.count, name: key.keyCount, time: shard.wall)
     else {
       return OperationResult(.logFull)
     }
     do throws(StoreError) {
+      guard chunk.groupChunk.isEmpty else {
+        let isValid: Bool = try GroupArchive.restore(
+          shard.turn.scratch.copy(chunk.groupChunk), of: key, end: chunk.position, &self, &shard)
+        return isValid
+          ? OperationResult(stored: .ok, shard.lastRevision(in: key.partition)) : OperationResult(.badLogPiece)
+      }
+      if chunk.replaces, try !deleteGroups(of: key, &shard) { return OperationResult(.deletingGroups) }
       let settings = try begin(chunk, key, &shard)
       let messages = RecordCursor(shard.turn.scratch.copy(chunk.records))
       return try append(messages, from: chunk.position + settings.base, key, settings, &shard)
@@ -37,6 +47,7 @@ extension Keyspace {
     settings.base = max(chunk.base, chunk.replaces ? end - min(end, chunk.position) : old.base)
     settings.first = settings.base + chunk.position
     if chunk.replaces || !old.hasLimits { (settings.messages, settings.age, settings.bytes) = chunk.limits }
+    if chunk.hasGroups { settings.groups = .restoring } else if chunk.replaces { settings.groups = .absent }
     // This may be a retry after the replaced messages were freed.
     guard settings != old else { return old }
     try put(settings, key, &shard)

@@ -133,8 +133,10 @@ extension Keyspace {
       if first < end { bytes = log.pointee.bytes }
     }
     let last = end - 1 - settings.base
-    guard last > 0 || settings.hasLimits else { return nil }
-    return LogSummary(first: first - settings.base, last: last, bytes: UInt64(bytes), settings: settings)
+    let groups: Int = settings.groups == .absent ? 0 : shard.store.groupNames(of: key).count
+    guard last > 0 || settings.hasLimits || groups > 0 else { return nil }
+    return LogSummary(
+      first: first - settings.base, last: last, bytes: UInt64(bytes), settings: settings, groups: UInt64(groups))
   }
 }
 

@@ -12,6 +12,10 @@ package struct LogSettings: Equatable {
   var messages: UInt64 = 0
   var age: UInt64 = 0
   var bytes: UInt64 = 0
+  var groups: Groups = .absent
+
+  /// Whether consumer groups may need its messages. While they are being restored, it keeps all.
+  enum Groups: UInt64 { case absent, present, restoring }
 
   init() {}
 
@@ -25,10 +29,13 @@ package struct LogSettings: Equatable {
       UInt64(littleEndian: base.loadUnaligned(fromByteOffset: 8 * place, as: UInt64.self))
     }
     (first, self.base, messages, age, bytes) = (number(0), number(1), number(2), number(3), number(4))
+    if value.count >= 48 { groups = Groups(rawValue: number(5)) ?? .present }
   }
 
   func encoded() -> [UInt8] {
-    [first, base, messages, age, bytes].flatMap { number in withUnsafeBytes(of: number.littleEndian) { Array($0) } }
+    ([first, base, messages, age, bytes] + (groups == .absent ? [] : [groups.rawValue])).flatMap { number in
+      withUnsafeBytes(of: number.littleEndian) { Array($0) }
+    }
   }
 
   /// Whether anything but a removal makes messages go.
@@ -116,11 +123,14 @@ extension KeyRef {
 
   /// The result of an append is beside the messages: `text` is the log's name, a zero and the idempotency key.
   static func append(_ text: UnsafeRawBufferPointer, to log: KeyRef) -> KeyRef {
-    let own = KeyRef(map: UnsafeRawBufferPointer(start: appendMark.utf8Start, count: 1), key: text)
+    KeyRef(map: UnsafeRawBufferPointer(start: appendMark.utf8Start, count: 1), key: text).placed(beside: log)
+  }
+
+  /// This key in the partition of a log.
+  func placed(beside log: KeyRef) -> KeyRef {
     let partition = ~UInt64(0) << 54
     return KeyRef(
-      map: own.map, mapCount: own.mapCount, key: own.key, keyCount: own.keyCount,
-      hash: log.hash & partition | own.hash & ~partition)
+      map: map, mapCount: mapCount, key: key, keyCount: keyCount, hash: log.hash & partition | hash & ~partition)
   }
 }
 

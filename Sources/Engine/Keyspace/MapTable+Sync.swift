@@ -23,7 +23,7 @@ extension MapTable {
   @inline(never)
   private func writesSyncedMap(_ operation: UnsafePointer<Operation>) -> Bool {
     let (kind, key) = (operation.pointee.kind, operation.pointee.key)
-    if syncsAllMaps, kind == .appendMessage || kind == .setLog { return true }
+    if syncsAllMaps, kind == .appendMessage || kind == .setLog || kind.concernsGroup && kind.isWrite { return true }
     // A key may still be marked as cached if its map has just changed its mode.
     guard kind.isWrite, kind.isOrdered || kind == .finishJob, !key.isCached else { return false }
     return syncsAllMaps || settings(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount)).syncs

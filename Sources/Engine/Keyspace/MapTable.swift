@@ -13,6 +13,8 @@ package struct MapTable: ~Copyable {
   private(set) var hasCaches = false
   /// Whether any has a mode of its own.
   package private(set) var hasModes = false
+  /// Whether any has the setting `read` or `cache-control`.
+  package private(set) var affectsReads: Bool = false
   /// Whether any has the setting `sync`, or `syncsAllMaps` holds.
   private(set) var hasSyncedMaps = false
   /// Whether all maps are treated as if they had that setting.
@@ -95,6 +97,7 @@ package struct MapTable: ~Copyable {
     }
     hasCaches = entries.contains { $0.settings.mode == .cache }
     hasModes = entries.contains { $0.settings.mode != .replicated }
+    affectsReads = entries.contains(where: \.settings.affectsReads)
     setSyncsAllMaps(syncsAllMaps)
     atomicPartitions = PartitionSet()
     for (entry, name) in zip(entries, marked) where entry.settings.mode == .atomic {
@@ -130,6 +133,10 @@ package struct MapTable: ~Copyable {
       policies.append((entry.name.withUnsafeBytes { [UInt8](marked($0)) }, policy))
     }
     store.setPolicies(policies)
+    store.leases.removeMaps()
+    for entry in entries where entry.settings.isLease {
+      entry.name.withUnsafeBytes { store.leases.add(map: marked($0), timeToLive: entry.settings.timeToLive) }
+    }
   }
 
   /// Whether workers check the writes of this map.
@@ -165,6 +172,26 @@ extension KeyRef {
 }
 
 extension MapTable {
+  /// The level at which a client's read of a map is served.
+  package func readLevel(of map: UnsafeRawBufferPointer, requested: ReadLevel) -> ReadLevel {
+    guard affectsReads, case let lowest = settings(of: map).readLevel, lowest.rawValue > requested.rawValue else {
+      return requested
+    }
+    return lowest
+  }
+
+  /// Applies that to a read of one key.
+  @inline(never)
+  package func raiseReadLevel(of operation: UnsafeMutablePointer<Operation>) {
+    let key: KeyRef = operation.pointee.key
+    let level: ReadLevel = readLevel(
+      of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount),
+      requested: operation.pointee.hasOptions ? operation.pointee.options.readLevel : .local)
+    guard operation.pointee.kind.readsOneKey, level != .local, !operation.pointee.isRelayed else { return }
+    operation.pointee.readAtOwner()
+    operation.pointee.options.readLevel = level
+  }
+
   /// Marks a write as one that a worker must check, if its map is in mode `checked`.
   package func noteCheck(_ map: UnsafeRawBufferPointer, _ operation: UnsafeMutablePointer<Operation>) {
     guard operation.pointee.kind.isCheckable, checks(map) else { return }

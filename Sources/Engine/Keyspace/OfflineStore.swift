@@ -35,7 +35,19 @@ package final class OfflineStore {
   package func visitLogs(of id: PartitionID, now: UInt64, _ visit: (LogPiece) throws -> Void) rethrows {
     var last: [UInt8] = []
     while let name = last.withUnsafeBytes({ store.nextLog(in: id, behind: $0, now: now) }) {
-      try name.withUnsafeBytes { try visitLog($0, in: id, now: now, visit) }
+      try name.withUnsafeBytes { name in
+        var end: LogPiece = LogPiece(name: [])
+        try visitLog(name, in: id, now: now) {
+          try visit($0)
+          end = $0
+        }
+        end.removeMessages()
+        var cursor: [UInt8]? = end.hasGroups ? [] : nil
+        while let current: [UInt8] = cursor {
+          (end.groupChunk, cursor) = GroupArchive.read(.log(name), at: current, store)
+          try visit(end)
+        }
+      }
       last = name
     }
   }
@@ -46,6 +58,7 @@ package final class OfflineStore {
     let settings: LogSettings = store.logSettings(KeyRef.log(name))
     var chunk = LogPiece(name: [UInt8](name))
     (chunk.position, chunk.limits) = (settings.first - settings.base, (settings.messages, settings.age, settings.bytes))
+    chunk.hasGroups = settings.groups != .absent
     guard let log = store.messageLog(name, in: id) else { return try visit(chunk) }
     let end: UInt64 = max(log.pointee.end, settings.first)
     let first: UInt64 = store.firstKept(log, settings, end: end, now: now)

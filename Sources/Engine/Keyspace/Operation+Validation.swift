@@ -15,9 +15,7 @@ extension Operation {
       throw Problem(
         .invalid, "at requires GET, PUT, DELETE or op=incr. The other operations apply to the whole value.")
     }
-    if options.range != nil, kind.isCheckable || kind == .touch {
-      throw Problem(.invalid, "wait requires GET, and can't be combined with touch.")
-    }
+    if options.range != nil, kind.isCheckable || kind == .touch || kind.concernsGroup { try validateWait() }
     if kind == .touch, !body.isEmpty { throw .needlessBody }
     guard let bounds = options.bounds else { return }
     if bounds.least != .min || bounds.most != .max, kind != .increment {
@@ -34,6 +32,17 @@ extension Operation {
   }
 }
 
+extension Operation {
+  private func validateWait() throws(Problem) {
+    guard isWaitingWrite else {
+      throw Problem(.invalid, "wait requires GET, op=take or a conditional PUT, and can't be combined with touch.")
+    }
+    guard kind != .put || options.ifNoneMatch.equals("*") && options.ifMatch.isEmpty && options.timeToLive > 0 else {
+      throw Problem(.invalid, "A PUT with wait requires If-None-Match: * and ttl.")
+    }
+  }
+}
+
 extension OperationKind {
   /// Whether it stores the value of a key.
   package var takesTimeToLive: Bool {
@@ -42,6 +51,9 @@ extension OperationKind {
     default: false
     }
   }
+
+  /// Whether it reads or changes a part of the stored value.
+  var interpretsValue: Bool { (Self.increment.rawValue...Self.jsonPatch.rawValue).contains(rawValue) }
 
   /// Whether it reads or writes one key, whose revision it can compare.
   fileprivate var takesConditions: Bool {
@@ -55,6 +67,11 @@ extension OperationKind {
 extension Problem {
   static var needlessCondition: Problem {
     Problem(.invalid, "If-Match and If-None-Match apply only to reads and writes of one key.")
+  }
+  /// A waiting write is kept and sent again, so it has to be small.
+  package static var waitingValueTooLarge: Problem { Problem(.tooLarge, "A PUT with wait takes at most 4 KiB.") }
+  static var encodedValue: Problem {
+    Problem(.conflict, "The value has a Content-Encoding, so it can only be read or replaced as a whole.")
   }
   static var needlessBody: Problem {
     Problem(.invalid, "op=incr and op=touch take no body. Give the amount in the query: by=5.")

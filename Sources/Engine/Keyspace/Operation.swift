@@ -37,6 +37,8 @@ package enum OperationKind: UInt8, CaseIterable {
   case readMapSettings, setMapSettings
   /// A prefix or a whole map: see `DeletionTask`.
   case deleteKeys
+  /// Consumer groups: see `Keyspace+Groups`.
+  case takeMessages, updateMessages, readGroups, setGroup
 
   /// `operation` of a frame.
   @inline(__always) init(_ operation: FrameOperation) { self.init(rawValue: operation.rawValue)! }
@@ -78,7 +80,9 @@ package enum OperationKind: UInt8, CaseIterable {
   }
 
   /// Whether it concerns a whole map, so that a task serves it.
-  @inline(__always) var concernsMap: Bool { rawValue >= OperationKind.readMapSettings.rawValue }
+  @inline(__always) var concernsMap: Bool { rawValue >= OperationKind.readMapSettings.rawValue && !concernsGroup }
+
+  @inline(__always) var concernsGroup: Bool { rawValue >= OperationKind.takeMessages.rawValue }
 
   /// Whether clients rely on its order among the operations on its key. Only the core of the key's partition relays
   /// such an operation, so that they all take one path.
@@ -90,7 +94,7 @@ package enum OperationKind: UInt8, CaseIterable {
   @inline(__always) package var isWrite: Bool {
     switch self {
     case .get, .pointerGet, .list, .lost, .readMessages, .readChanges, .listValues, .readRing, .readPartition, .takeJob,
-      .pullJob, .summarize, .readMapSettings:
+      .pullJob, .summarize, .readMapSettings, .readGroups:
       false
     default: true
     }
@@ -134,7 +138,7 @@ package struct OperationOptions {
   /// What a counter may come to, and whether a key keeps its time to live.
   package var bounds: FrameBounds?
   /// Whether a worker checks this write before it is done.
-  var isChecked = false
+  package var isChecked = false
   /// Whether whoever asks reads the result at once, on this core: then messages needn't be copied.
   package var staysHere = false
   /// Redirect to the owner instead of relaying the read.
@@ -156,7 +160,7 @@ package struct Operation {
   package var hasOptions: Bool
   /// Another node sent it on for its clients: it isn't sent on again.
   package var isRelayed: Bool
-  private(set) var isStaged: Bool
+  package private(set) var isStaged: Bool
   /// Of an operation on a cached key that was sent on: the node that did so; `.max` if it isn't known any more.
   var source: MemberSlot
   /// The content type of the value that it stores.
@@ -169,7 +173,8 @@ package struct Operation {
   /// Whether it waits for what it reads: for a message, or a change of its map or its key; or for a worker.
   @inline(__always) var mayLongPoll: Bool {
     hasOptions
-      && (kind.concernsJobs || options.isChecked || (options.range != nil ? !kind.isWrite : kind == .readChanges))
+      && (kind.concernsJobs || options.isChecked
+        || (options.range != nil ? !kind.isWrite || isWaitingWrite : kind == .readChanges))
   }
 
   package init(kind: OperationKind, key: KeyRef) {

@@ -13,6 +13,8 @@ extension Store {
     _ log: UnsafeMutablePointer<MessageLog>, _ settings: LogSettings, end: UInt64, now: UInt64
   ) -> UInt64 {
     var first = max(settings.first, log.pointee.first)
+    // Only `Keyspace.trim` knows what the groups have finished.
+    guard settings.groups == .absent else { return min(first, end) }
     if settings.messages > 0, end > settings.messages { first = max(first, end - settings.messages) }
     if settings.age > 0, now > settings.age {
       let oldest = now - settings.age

@@ -75,6 +75,7 @@ extension Operation {
     if kind == .listValues {
       return operation.pointee.body.first == RangeQuery.marker || ListingTerms(operation.pointee.body)?.isWhole == true
     }
+    if kind.concernsGroup || operation.pointee.isWaitingWrite { return !operation.pointee.isRelayed }
     guard kind == .summarize else { return kind.concernsMap }
     return operation.pointee.body.first == SummaryRequest.Subject.activity.rawValue
   }
@@ -168,8 +169,12 @@ package struct LogSummary {
   package let bytes: UInt64
   /// Only the limits are meaningful.
   package var settings: LogSettings
+  /// The number of its consumer groups.
+  package var groups: UInt64 = 0
 
-  var values: [UInt64] { [first, last, bytes, settings.messages, settings.age, settings.bytes] }
+  var values: [UInt64] {
+    [first, last, bytes, settings.messages, settings.age, settings.bytes] + (groups > 0 ? [groups] : [])
+  }
 }
 
 extension LogSummary {
@@ -177,6 +182,7 @@ extension LogSummary {
     guard values.count >= 6 else { return nil }
     self.init(first: values[0], last: values[1], bytes: values[2], settings: LogSettings())
     (settings.messages, settings.age, settings.bytes) = (values[3], values[4], values[5])
+    if values.count > 6 { groups = values[6] }
   }
 }
 

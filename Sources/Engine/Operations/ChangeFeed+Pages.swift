@@ -38,7 +38,10 @@ extension ChangeFeed {
       guard change.map == map else { continue }
       guard let record = shard.store.record(at: change.record) else {
         // A value that was replaced may be gone: then what replaced it comes. A removal would be missed.
-        if change.record.offset < shard.store.removalsKept(from: change.record.partition).rawValue {
+        // So would a value that a lease has renewed, since renewals are not in the feed.
+        if change.record.offset < shard.store.removalsKept(from: change.record.partition).rawValue
+          || shard.store.leases.covers(UnsafeRawBufferPointer(start: key.map, count: key.mapCount))
+        {
           return ChangePage()
         }
         continue

@@ -145,6 +145,7 @@ extension Core {
       for index in 0..<records.count where records[index].offset.rawValue <= end {
         let map = ChangeFeed.number(of: records[index].map)
         guard !records[index].isMessage, operations.feed.follows(map) else { continue }
+        if records[index].isTouched, shard.store.leases.covers(records[index].map) { continue }
         operations.feed.note(ChangeFeed.Change(map: map, record: shard.store.bookmark(records[index], in: id)))
         for reader in operations.feed.take(map, changed: records[index].key) { operations.readers.wake(reader) }
       }

@@ -291,7 +291,7 @@ extension Core {
     let result = shard.isReplicated ? executeReplicated(write) : execute(write)
     answerSender(of: number, result, write)
     // What the store refuses concerns the worker, too; what it said itself, or has only checked, doesn't.
-    if result.status.isError, result.status.rawValue != answer.status, !isCheck { return result }
+    if result.status.isError, result.status.code != answer.status, !isCheck { return result }
     var done = OperationResult(status: .noContent)
     done.hasRevision = result.hasRevision
     done.revision = result.revision

@@ -14,9 +14,51 @@ extension Core {
     case .readMessages: readOrWait(operation, target)
     case .readChanges: readChanges(operation, target)
     case .readRing: readRing(operation, target)
+    case .put, .takeMessages: writeOrWait(operation, target)
     case .send, .takeJob, .finishJob, .pullJob: serveJob(operation, target)
     default: getOrWait(operation, target)
     }
+  }
+
+  /// Executes a waiting write if its turn has come. Otherwise its result is `accepted`, when it should try again.
+  private mutating func writeOrWait(_ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester)
+    -> OperationResult?
+  {
+    var write: Operation = operation.pointee
+    let (key, id, wait): (KeyRef, UInt64, WriteWait) = (
+      write.key, write.waiterID, WriteWait(write.options.range.take()!)
+    )
+    // If it were held, it would later be executed out of turn.
+    if shard.isReplicated, let problem: Problem = problem(of: operation) { return OperationResult(problem) }
+    let group: [UInt8]
+    do { group = write.kind == .put ? [] : try GroupRequest(operation, &shard).group } catch {
+      return OperationResult(error)
+    }
+    let now: UInt64 = monotonicMilliseconds
+    let isFree: Bool = keyspace.availableAt(key, group: group, shard) <= wall
+    let isNext: Bool = write.kind != .put || operations.lines.isFirst(id, for: key, now: now)
+    #if DEBUG
+      if shard.configuration.mutation == .grantsHeldLocks, write.kind == .put {
+        write.options.ifNoneMatch = UnsafeRawBufferPointer(start: nil, count: 0)
+        return withUnsafePointer(to: write) { perform($0, target) }
+      }
+    #endif
+    let proceeds: Bool =
+      !wait.isCancelled
+      && (isFree && isNext
+        || keyspace.wasGranted(operation, group: group, &shard))
+    guard !proceeds, wait.milliseconds > 0 else {
+      operations.lines.leave(id, key, group: group)
+      return proceeds ? withUnsafePointer(to: write) { perform($0, target) } : OperationResult(status: .accepted)
+    }
+    guard !isShuttingDown, operations.postponed.count < min(limits.waitingAnswers / 2, shard.longPollLimit) else {
+      return OperationResult(isShuttingDown ? .goingDown : .overloaded)
+    }
+    let token: WaitToken = operations.postponed.add(
+      target(&self), .message, write.kind, key.partition, deadline: now + wait.milliseconds, now: now,
+      result: OperationResult(status: .accepted))
+    operations.lines.join(id, key, group: group, token, deadline: now + wait.milliseconds, now: now)
+    return nil
   }
 
   /// Reads a key, and waits while there is nothing new to tell: the client has this revision, or there is none.

@@ -93,6 +93,7 @@ extension Core {
         operation.pointee.body.count + (shard.store.peek(operation.pointee.key)?.value.count ?? 0))
     }
     let result = keyspace.execute(operation, &shard)
+    operations.lines.noteChange(of: operation.pointee.key.hash)
     if shard.logsRequests { operation.pointee.logIfRelayed(result, &shard) }
     drainKeyspace()
     return result

@@ -9,6 +9,7 @@ struct OperationState: ~Copyable {
   /// Operations that aren't executed yet.
   var queue: OperationQueue = OperationQueue()
   var readers: WaitingReaders = WaitingReaders()
+  var lines: WaitLines = WaitLines()
   /// Answers, of any core, that wait for this core's copies; and memory of that list for the next turn, empty.
   var copyRequests: [CopyRequest] = []
   var spareCopyRequests: [CopyRequest] = []
@@ -37,7 +38,7 @@ struct OperationState: ~Copyable {
   @inline(__always) func deadline(now: UInt64) -> UInt64 {
     var next = min(queue.nextTry, lastWordsDue)
     if let wheel = postponed.deadline { next = min(next, wheel * 1_000_000) }
-    if readers.hasWoken || jobs.hasWoken || !queue.backlog.isEmpty { return 0 }
+    if readers.hasWoken || lines.hasChanges || jobs.hasWoken || !queue.backlog.isEmpty { return 0 }
     next = min(next, jobs.deadline, pacer.deadline)
     if !copyRequests.isEmpty || !readers.awaitingRevision.isEmpty { next = min(next, now + 5_000_000) }
     return next

@@ -144,7 +144,7 @@ extension RecordView {
   }
 
   /// Milliseconds until it expires; 0 if it never does.
-  @inline(always) func timeToLive(now: UInt64) -> UInt64 { expiry == 0 ? 0 : expiry &- now }
+  @inline(always) func timeToLive(now: UInt64) -> UInt64 { expiry == 0 ? 0 : expiry > now ? expiry &- now : 1 }
 }
 
 extension Staleness {

@@ -26,7 +26,7 @@ extension Shard {
     hasKey: Bool = true, target: () -> RequestTarget
   ) {
     guard route != .probe, !connection.pointee.isNode else { return }
-    let (status, milliseconds, second) = (result.status.rawValue, nanoseconds / 1_000_000, monotonic / 1_000_000_000)
+    let (status, milliseconds, second) = (result.status.code, nanoseconds / 1_000_000, monotonic / 1_000_000_000)
     let isSlow = nanoseconds >= activity.threshold
     // Status pages wait for every node, so `kvd top` would fill the log with its own requests.
     let asSlow =

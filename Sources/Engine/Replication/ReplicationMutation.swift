@@ -62,5 +62,11 @@
     case sendsValuesWhole
     /// A link works as long as it carries any data, however far it is behind.
     case toleratesSlowLinks
+    /// A group hands out messages that a worker still holds.
+    case deliversHeldMessages
+    /// A group treats a message as finished once it is taken.
+    case forgetsDeliveries
+    /// A waiting put ignores the key's holder.
+    case grantsHeldLocks
   }
 #endif

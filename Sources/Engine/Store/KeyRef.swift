@@ -72,9 +72,10 @@ extension KeyRef {
   static var logMark: StaticString { "\u{02}" }
   static var appendMark: StaticString { "\u{03}" }
 
-  /// Whether a name in a key is one of these two.
+  /// Whether a name in a key is one of these two, or belongs to consumer groups.
   static func isInternal(_ name: UnsafeRawBufferPointer) -> Bool {
-    name.first == RecordLayout.logMark || name.first == RecordLayout.appendMark
+    name.first == RecordLayout.logMark || name.first == RecordLayout.appendMark || name.first == RecordLayout.groupMark
+      || name.first == RecordLayout.groupPartMark
   }
 
   /// In front of the name of a map whose keys are all in one partition, which the hash of such a key heeds.

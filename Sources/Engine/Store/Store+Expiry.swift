@@ -61,7 +61,7 @@ extension Store {
     var earliest: UInt64?
     var slot = p.pointee.table.firstSlot(tag: UInt64(tag))
     while slot.pointee != 0 && TableLayout.tag(of: slot.pointee) == UInt64(tag) {
-      let expiry: UInt64 = record(of: slot.pointee).expiry
+      let expiry: UInt64 = leases.expiry(of: record(of: slot.pointee), in: id(p), now: time)
       if expiry > time { earliest = min(earliest ?? .max, expiry) }
       slot += 1
     }
@@ -149,7 +149,7 @@ extension Store {
     var slot = p.pointee.table.firstSlot(tag: UInt64(entry.tag))
     while slot.pointee != 0 && TableLayout.tag(of: slot.pointee) == UInt64(entry.tag) {
       let record = self.record(of: slot.pointee)
-      guard record.isExpired(at: now) else {
+      guard record.hasExpiry, leases.expiry(of: record, in: id(p), now: now) <= now else {
         slot += 1
         continue
       }

@@ -146,7 +146,7 @@ extension Store {
         return "slot \(index) points out of the log"
       }
       if !record.isPut || TableLayout.tag(record.hash) != tag
-        || (partition(record.hash) != p && !record.isAppendResult)
+        || (partition(record.hash) != p && !record.isBesideLog)
       {
         return "slot \(index) points to another key"
       }
@@ -172,7 +172,7 @@ extension Store {
     }
     for (index, word) in p.pointee.table.slots().enumerated() {
       let record = self.record(of: word)
-      if record.hasExpiry && checks[TableLayout.tag(of: word)] ?? .max > record.expiry {
+      if record.hasExpiry, !leases.covers(record.map), checks[TableLayout.tag(of: word)] ?? .max > record.expiry {
         return "slot \(index) would expire late, or never"
       }
     }

@@ -228,7 +228,7 @@ extension Store {
     page.hasMoved = true
     let record = self.record(of: word)
     let isWanted = page.isOfAll || matches(record, page.map, page.prefix)
-    if isWanted, !record.isExpired(at: page.now) { list.append(record) }
+    if isWanted, !hasExpired(record, at: page.now) { list.append(record) }
   }
 
   private func matches(_ record: RecordView, _ map: UnsafeRawBufferPointer, _ prefix: UnsafeRawBufferPointer) -> Bool {

@@ -168,7 +168,8 @@ extension Store {
         balance.writtenBytes &+= max(0, room &- oldRecord.room)
         countBytes(room &- oldRecord.room, of: record.map, p)
       }
-      existed = oldExpiry == 0 || oldExpiry > time
+      existed =
+        oldExpiry == 0 || oldExpiry > time || leases.covers(UnsafeRawBufferPointer(start: key.map, count: key.mapCount))
       if ordered.numericCount > 0 { updateIndexes(from: oldRecord, to: record, p) }
       if notesChanges { replace(p, oldRecord, by: offset) } else { kill(p, oldRecord) }
     }
@@ -215,7 +216,7 @@ extension Store {
   {
     let p = partition(key.hash)
     guard let (slot, record) = search(p, key) else { return nil }
-    let expired = record.isExpired(at: time)
+    let expired = hasExpired(record, at: time)
     let revision = try drop(p, slot, record, kind: expired ? .expire : kind, time: time)
     return expired && kind == .remove ? nil : revision
   }

@@ -85,6 +85,7 @@ package struct Store: ~Copyable {
   var hasQuotas = false { didSet { updateChecks() } }
   /// No partition removes anything by itself, neither what expired nor what may be evicted; see `Partition.isPassive`.
   package var isPassive = false
+  var leases: LeaseGrace = LeaseGrace()
   let processPages: Int
   let segmentLimit: Int
   let maximumValue: Int
@@ -352,7 +353,7 @@ package struct Store: ~Copyable {
     guard let slot = slot(partition(key.hash), key, hint: hint) else { return find(key, now: now) }
     let word = slot.pointee
     let record = self.record(of: word)
-    if record.isExpired(at: now) { return nil }
+    if record.isExpired(at: now) { return find(key, now: now) }
     if evicts && word & TableLayout.referenced == 0 { slot.pointee = word | TableLayout.referenced }
     return record
   }
@@ -360,7 +361,7 @@ package struct Store: ~Copyable {
   /// The key's record, or nil when it has none or its time to live ran out by `now`.
   @inline(never)
   package func find(_ key: KeyRef, now: UInt64) -> RecordView? {
-    guard let (slot, record) = search(partition(key.hash), key), !record.isExpired(at: now) else { return nil }
+    guard let (slot, record) = search(partition(key.hash), key), !hasExpired(record, at: now) else { return nil }
     if evicts && slot.pointee & TableLayout.referenced == 0 { slot.pointee |= TableLayout.referenced }
     return record
   }

@@ -145,6 +145,6 @@ extension Problem {
   }
   static var badJobStatus: Problem {
     Problem(
-      .invalid, "A worker's status must be 200, 201, 202, 204, or an application error such as 403 or 500.")
+      .invalid, "A worker's status must be 200, 201, 202, 204, or a standard error such as 403, 429 or 500.")
   }
 }

@@ -19,6 +19,12 @@ extension Core {
       let bytes = request.entry.method.isWrite ? request.body.count : nil
       return SampledRequest(.log(request.name), .log, writing: bytes, on: request.entry.connection)
     }
+    if request.concernsGroup {
+      let operation: Operation = try request.groupOperation(&shard)
+      return try endpoints.serve(
+        operation, Endpoint.Request(head: request.head, bytes: request.bytes, body: request.body, entry: request.entry),
+        &self)
+    }
     switch request.head.pointee.method {
     case .get, .head: try endpoints.readLog(request, position: position, &self)
     case .post where position == nil: try serveAppend(request)
@@ -177,6 +183,7 @@ extension Core {
     let operation = requests.operations
     operation.pointee.setPlain(.appendMessage, key, body, contentType: template.pointee.contentType)
     let result = keyspace.executeOnLog(operation, &shard)
+    operations.lines.noteChange(of: key.hash)
     drainKeyspace()
     if result.status == .created {
       responses.writeAppended(

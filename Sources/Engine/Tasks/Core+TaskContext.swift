@@ -62,6 +62,14 @@ extension Core: TaskContext {
     return .http(request.connection.pointee.id, gap: gap)
   }
 
+  /// Responds to an HTTP client with further header fields.
+  package mutating func finish(_ target: ReplyTarget, _ result: OperationResult, pin: Pin, fields: String) {
+    guard case .http(let id, let gap) = target else { preconditionFailure("only HTTP has fields") }
+    Array(fields.utf8).withUnsafeBytes {
+      responses.fill(gap, of: id, with: result, pin: pin, fields: $0, &connections, &shard)
+    }
+  }
+
   /// Sends a large value behind the last chunk of a connection.
   package mutating func attach(
     _ value: UnsafeRawBufferPointer, isInLog: Bool, to connection: UnsafeMutablePointer<Connection>

@@ -1,4 +1,5 @@
 import Basics
+import ServerWire
 import Wire
 
 // Queries between cores, and the turns of tasks.
@@ -8,6 +9,35 @@ extension Core {
     _ operation: UnsafePointer<Operation>, _ entry: UnsafePointer<FrameEntry>
   ) -> OperationResult? {
     endpoints.startTask(operation, &self) { $0.wait(operation, entry, entry.pointee.connection) }
+  }
+
+  /// Has a task serve the operation that was about to join the batch of HTTP requests.
+  @inline(never)
+  mutating func dispatchTask(
+    _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>, _ body: UnsafeRawBufferPointer
+  ) {
+    var (operation, entry): (Operation, BatchEntry) = (
+      requests.operations[requests.count], requests.entries[requests.count]
+    )
+    // The batch resets the scratch memory that the operation points into.
+    var memory: Scratch = Scratch(capacity: 256)
+    operation.copyBytes(to: &memory)
+    if let staged: StagedValue = operation.staged {
+      // A chunked body is staged, however short it is.
+      if staged.value.count <= Limits.waitingValue {
+        (operation.body, operation.staged) = (memory.copy(staged.value), nil)
+      }
+      shard.discard(staged)
+    }
+    runBatch()
+    guard entry.connection.pointee.state == .open else { return }
+    entry.route = operation.kind.route
+    shard.sample(1) { _ in SampledRequest(&operation, on: entry.connection) }
+    do throws(Problem) {
+      try endpoints.serve(operation, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry), &self)
+    } catch { respond(entry.connection, entry, OperationResult(error)) }
+    _ = consume memory
+    shard.turn.scratch.reset()
   }
 
   /// Queries a core. Returns the result, or nil if that goes to `target` later.
@@ -88,7 +118,7 @@ extension Core {
     metrics.set(.queuedBytes, operations.jobs.bytes + operations.queue.bytes + relayed)
     metrics.set(.cachedBytes, keyspace.cachedCopies.bytes)
     metrics.set(.retryWindow, keyspace.results.window(now: wall, limits: limits))
-    guard withDigests else { return metrics.bytes + MapMetrics(keyspace.maps, shard.store).bytes }
+    guard withDigests else { return metrics.bytes + MapMetrics(keyspace.maps, &shard).bytes }
     return metrics.bytes + samples.digests.sample(&shard, slot: replicator.ownSlot).bytes
   }
 

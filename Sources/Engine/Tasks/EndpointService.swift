@@ -24,6 +24,8 @@ package protocol EndpointService: AnyObject {
   func readLog(_ request: LogRequest, position: UInt64?, _ core: inout Core) throws(Problem)
   /// Submits a write to a log that may need several attempts.
   func writeLog(_ operation: Operation, _ entry: BatchEntry, _ core: inout Core)
+  /// Serves a waiting write, an operation on a group, or a GET whose response needs further header fields.
+  func serve(_ operation: Operation, _ request: Endpoint.Request, _ core: inout Core) throws(Problem)
   /// Completes a pending operation when there is a job for it.
   func addWorker(_ token: WaitToken, wantsJSON: Bool, for topic: JobTopic, _ core: inout Core)
 

@@ -91,6 +91,8 @@ package protocol TaskContext: ~Copyable {
   /// Reserves the position of a response that `finish` gives later.
   mutating func openGap(_ request: BatchEntry) -> ReplyTarget
   mutating func finish(_ target: ReplyTarget, _ result: OperationResult, pin: Pin)
+  /// The same for an HTTP client, with `ResponseHead.valueFields`.
+  mutating func finish(_ target: ReplyTarget, _ result: OperationResult, pin: Pin, fields: String)
 
   /// Whether fewer than `Limits.waitingAnswers` operations are pending.
   var mayPostpone: Bool { get }

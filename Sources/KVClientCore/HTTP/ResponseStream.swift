@@ -40,7 +40,7 @@ package struct ResponseStream: Sendable {
 
   /// The status of the latest response, and its fields by their names in lower case.
   package private(set) var status: Int = 0
-  private(set) var fields: [String: String] = [:]
+  package private(set) var fields: [String: String] = [:]
 
   /// - Parameter keepsFields: whether `fields` is filled, which allocates memory.
   package init(keepsFields: Bool) { self.keepsFields = keepsFields }

@@ -67,6 +67,8 @@ extension HTTPMethod {
   public var wantsOld = false
   /// If-Match or If-None-Match has several lines, which form one list (RFC 9110, section 5.3). The slice is the first.
   public var hasRepeatedCondition = false
+  /// There is a Range field.
+  public var hasRange: Bool = false
   /// Prefer has named `return`: only its first occurrence counts.
   var hasReturnPreference = false
   /// What a write says that can't be done.

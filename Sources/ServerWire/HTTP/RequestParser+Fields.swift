@@ -67,7 +67,7 @@ extension HeadParser {
     let (lineEnd, colon): (Int, Int) = (marks.not_printable, marks.not_word)
     let length = colon &- at
     guard lineEnd &+ 2 <= end, isLineBreak(lineEnd), bytes[colon] == UInt8(ascii: ":"), length > 2 else { return 0 }
-    guard length != 6, length != 13, initial != UInt8(ascii: "i"), initial != UInt8(ascii: "k"),
+    guard length != 5, length != 6, length != 13, initial != UInt8(ascii: "i"), initial != UInt8(ascii: "k"),
       initial != UInt8(ascii: "t") || length != 17,
       initial != UInt8(ascii: "x") || !isMethodOverride(third: bytes[at &+ 2] | 0x20)
     else { return trimmedField(at, colon, lineEnd, &head) }
@@ -142,6 +142,9 @@ extension HeadParser {
   private func field(_ name: Int, _ colon: Int, _ start: Int, _ stop: Int, _ head: inout RequestHead) -> Int {
     switch colon &- name {
     case 4 where matches(name, colon, "host"): return host(start, stop, &head)
+    case 5 where matches(name, colon, "range"):
+      head.hasRange = true
+      return 0
     case 6: return field6(name, colon, start, stop, &head)
     case 8 where matches(name, colon, "if-match"):
       if head.ifMatch.offset == 0 { head.ifMatch = slice(start, stop) } else { head.hasRepeatedCondition = true }
@@ -192,8 +195,12 @@ extension HeadParser {
 
   private func noteUnserved(_ field: UnservedField, _ head: inout RequestHead) {
     if case .none = field { return }
-    // If-Unmodified-Since may turn out to mean nothing, so others go before it.
-    if head.unserved == .none || head.unserved == .unmodifiedSince { head.unserved = field }
+    // If-Unmodified-Since may turn out to mean nothing, and a put stores its encoding, so others go before them.
+    if head.unserved == .none || head.unserved == .unmodifiedSince
+      || head.unserved == .contentEncoding && field != .unmodifiedSince
+    {
+      head.unserved = field
+    }
   }
 
   private func field6(_ name: Int, _ colon: Int, _ start: Int, _ stop: Int, _ head: inout RequestHead) -> Int {

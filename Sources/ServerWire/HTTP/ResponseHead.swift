@@ -18,7 +18,7 @@ import Wire
 /// a 304. Without it they could decide themselves for how long they don't ask (RFC 9111, section 4.2.2).
 @frozen public struct ResponseHead {
   /// The most bytes that `write` writes.
-  public static var maximumCount: Int { 1_248 }
+  public static var maximumCount: Int { 1_256 }
   /// What `isShared` adds to that.
   public static var sharedCount: Int { 480 }
   /// The most bytes of `location`, `allow` and `extra`.
@@ -63,6 +63,8 @@ import Wire
   public var isSandboxed = false
   /// More field lines, each with its CRLF.
   public var extra: StaticString?
+  /// Field lines that replace `Cache-Control: no-cache`. They need space in addition to `maximumCount`.
+  public var valueFields: UnsafeRawBufferPointer?
 
   @inlinable public init(_ status: HTTPStatus) { self.status = status }
 
@@ -73,10 +75,10 @@ import Wire
   package func write(into room: UnsafeMutableRawPointer, date: UnsafePointer<UInt8>) -> Int {
     let bytes = room.assumingMemoryBound(to: UInt8.self)
     var at = writeStatusAndLength(bytes)
-    if contentType != ContentType.none {
-      at &+= writeContentType(bytes + at)
-      at &+= Text.write("Cache-Control: no-cache\r\n", to: bytes + at)
-    } else if status == .notModified {
+    if contentType != ContentType.none { at &+= writeContentType(bytes + at) }
+    if let valueFields {
+      at &+= Self.copy(valueFields, to: bytes + at)
+    } else if contentType != ContentType.none || status == .notModified {
       at &+= Text.write("Cache-Control: no-cache\r\n", to: bytes + at)
     }
     if let revision {
@@ -125,12 +127,24 @@ import Wire
     var at = Text.write("Content-Type: ", to: bytes)
     if contentType == ContentType.literal, let literal = contentTypeBytes {
       precondition(contentTypeCount <= ContentType.maximumCount, "a Content-Type of \(contentTypeCount) bytes")
-      UnsafeMutableRawPointer(bytes + at).copyMemory(from: literal, byteCount: contentTypeCount)
-      at &+= contentTypeCount
+      at &+= Self.write(type: UnsafeRawBufferPointer(start: literal, count: contentTypeCount), to: bytes + at)
     } else {
       at &+= ResponseHead.copy(ContentType.spelling(of: contentType), to: bytes + at)
     }
     return at &+ Text.write("\r\n", to: bytes + at)
+  }
+
+  /// Writes a content type, and its `StoredEncoding` as a field of its own.
+  private static func write(type: UnsafeRawBufferPointer, to bytes: UnsafeMutablePointer<UInt8>) -> Int {
+    guard let (type, encoding) = StoredEncoding.split(type) else { return copy(type, to: bytes) }
+    var at: Int = copy(type, to: bytes)
+    at += Text.write("\r\nContent-Encoding: ", to: bytes + at)
+    return at + copy(encoding, to: bytes + at)
+  }
+
+  private static func copy(_ text: UnsafeRawBufferPointer, to bytes: UnsafeMutablePointer<UInt8>) -> Int {
+    UnsafeMutableRawBufferPointer(start: bytes, count: text.count).copyMemory(from: text)
+    return text.count
   }
 
   /// Copies a literal whose count isn't a constant here.
@@ -176,12 +190,12 @@ import Wire
     var at = Text.write("Access-Control-Allow-Origin: *\r\nVary: Origin\r\n", to: bytes)
     guard let allow else {
       at += Text.write("Access-Control-Expose-Headers: ETag, Location, Retry-After, Kvd-Stale, ", to: bytes + at)
-      return at + Text.write("Kvd-TTL, Idempotency-Replayed, WWW-Authenticate\r\n", to: bytes + at)
+      return at + Text.write("Kvd-TTL, Content-Range, Idempotency-Replayed, WWW-Authenticate\r\n", to: bytes + at)
     }
     at += Text.write("Access-Control-Allow-Methods: ", to: bytes + at)
     at += ResponseHead.copy(allow, to: bytes + at)
     at += Text.write("\r\nAccess-Control-Allow-Headers: Authorization, Content-Type, Idempotency-Key, ", to: bytes + at)
-    at += Text.write("Cache-Control, Prefer, ", to: bytes + at)
+    at += Text.write("Cache-Control, Prefer, Range, If-Range, Content-Encoding, ", to: bytes + at)
     at += Text.write("If-Match, If-None-Match, Last-Event-ID\r\nAccess-Control-Max-Age: 600\r\n", to: bytes + at)
     return at
   }

@@ -9,7 +9,8 @@ import Wire
 /// 16  u64  their age at most, in milliseconds
 /// 24  u64  their bytes at most
 /// 32  u16  bytes of the log's name
-/// 34  u16  flags: 1 to remove what the log has now, never in a snapshot; 2 if there is a base
+/// 34  u16  flags: 1 to remove what the log has now, never in a snapshot; 2 if there is a base; 4 if the log
+///          has groups; 8 if a chunk of them replaces the records
 /// 36  u32  messages
 /// 40       the name, padded; a u64 base, if any; then the records of the messages, each padded
 /// ```
@@ -28,6 +29,9 @@ package struct LogPiece: Sendable {
   package var count = 0
   /// Their records, each padded. The keys in them have no meaning.
   package var records: [UInt8] = []
+  /// Whether the log has consumer groups. Its last pieces then have a chunk of those instead of messages.
+  package var hasGroups: Bool = false
+  package var groupChunk: [UInt8] = []
 
   /// Bytes before the name.
   private static var headCount: Int { 40 }
@@ -52,7 +56,7 @@ package struct LogPiece: Sendable {
     let nameCount = Int(sizes & 0xFFFF)
     let hasBase = sizes >> 16 & 2 != 0
     let start = RecordLayout.padded(LogPiece.headCount + nameCount) + (hasBase ? 8 : 0)
-    guard word(0) > 0, word(0) >> 48 == 0, sizes >> 16 & 0xFFFF < 4, start <= bytes.count else { return nil }
+    guard word(0) > 0, word(0) >> 48 == 0, sizes >> 16 & 0xFFFF < 16, start <= bytes.count else { return nil }
     base = hasBase ? word(start - 8) : 0
     guard base >> 48 == 0, (base > 0) == hasBase else { return nil }
     position = word(0)
@@ -60,6 +64,12 @@ package struct LogPiece: Sendable {
     replaces = sizes >> 16 & 1 == 1
     name = [UInt8](bytes[LogPiece.headCount..<LogPiece.headCount + nameCount])
     count = Int(sizes >> 32)
+    hasGroups = sizes >> 16 & 4 != 0
+    if sizes >> 16 & 8 != 0 {
+      guard count == 0, start < bytes.count else { return nil }
+      groupChunk = [UInt8](bytes[start...])
+      return
+    }
     var cursor = RecordCursor(UnsafeRawBufferPointer(rebasing: bytes[start...]))
     var found = 0
     while let record = cursor.next() {
@@ -69,6 +79,9 @@ package struct LogPiece: Sendable {
     guard cursor.isAtEnd, found == count else { return nil }
     records = [UInt8](bytes[start...])
   }
+
+  /// Makes it the empty piece that follows.
+  package mutating func removeMessages() { (position, count, records) = (position + UInt64(count), 0, []) }
 
   /// Calls `body` if there are messages.
   package func withLastMessage(_ body: (RecordView) -> Void) {
@@ -82,14 +95,15 @@ package struct LogPiece: Sendable {
   /// As it is written.
   package var bytes: [UInt8] {
     var bytes: [UInt8] = []
-    let sizes = UInt64(name.count) | (replaces ? 1 << 16 : 0) | (base > 0 ? 2 << 16 : 0) | UInt64(count) << 32
+    let flags: UInt64 = [groupChunk.count > 0, hasGroups, base > 0, replaces].reduce(0) { $0 << 1 | ($1 ? 1 : 0) }
+    let sizes = UInt64(name.count) | flags << 16 | UInt64(count) << 32
     for word in [position, limits.messages, limits.age, limits.bytes, sizes] {
       withUnsafeBytes(of: word.littleEndian) { bytes += $0 }
     }
     bytes += name
     while bytes.count % RecordLayout.alignment != 0 { bytes.append(0) }
     if base > 0 { withUnsafeBytes(of: base.littleEndian) { bytes += $0 } }
-    return bytes + records
+    return bytes + records + groupChunk
   }
 }
 

@@ -51,6 +51,7 @@ package struct SnapshotFingerprint {
     case .log:
       guard var chunk = LogPiece(payload) else { return }
       chunk.records.withUnsafeBytes { add(records: $0) }
+      if !chunk.groupChunk.isEmpty { chunk.groupChunk.withUnsafeBytes { add($0) } }
       guard exchange(&lastLog, with: chunk.name) != chunk.name else { return }
       (chunk.records, chunk.count, chunk.base) = ([], 0, 0)
       chunk.bytes.withUnsafeBytes { add($0) }

@@ -45,8 +45,9 @@ extension Checker {
   }
 
   private static func name(_ operation: OperationView) -> String? {
-    // A node draws a key itself for a message that may have to be sent more than once.
+    // A node draws a key itself for a message or a waiting write that may have to be sent more than once.
     if operation.operation == .appendMessage { return String(decoding: operation.record.value, as: UTF8.self) }
+    if operation.range != nil, operation.operation == .put || operation.operation == .takeMessages { return nil }
     let attempt = operation.idempotencyKey
     if !attempt.isEmpty { return String(decoding: attempt, as: UTF8.self) }
     switch operation.operation {

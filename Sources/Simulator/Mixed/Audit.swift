@@ -39,6 +39,7 @@ extension World {
       requests.append(Session.request("PUT", "/v1/maps/default", #"{"evict":false}"#))
       requests.append(Session.request("PUT", "/v1/maps/filler", #"{"evict":true}"#))
     }
+    if options.has(.queues) { requests += QueueAudit.setup(isSynced: options.hasJournals) }
     for request in requests where isRunning && fetch(host, request)?.status ?? 500 >= 300 {
       checker.violate(.readyNodesServe, "\(name(host)) refuses the first writes", now)
     }
@@ -81,6 +82,7 @@ extension World {
     {
       sendListings(to: host, run)
     }
+    if options.has(.queues), run.deployment.processes[host]!.hasOrigin == true { useQueues(at: host, run) }
     guard chance.permille(300) else { return }
     if options.has(.eviction), !isRival { openSession(host, [filler(through: host, run)]) { _, _ in } }
     run.audit.serial += 1

@@ -71,7 +71,7 @@ extension World {
 }
 
 extension JSONValue {
-  fileprivate var decodedString: String? {
+  var decodedString: String? {
     var bytes: [UInt8] = []
     return string(into: &bytes) ? String(decoding: bytes, as: UTF8.self) : nil
   }

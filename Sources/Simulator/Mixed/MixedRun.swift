@@ -25,6 +25,7 @@ final class MixedRun {
   var interventions: UInt64 = 0
   /// By the generation of their connection.
   var sessions: [Int: Session] = [:]
+  let queues: QueueAudit = QueueAudit()
   /// A wrong order of pipelined requests. It is reported last, so that it does not hide a loss.
   var orderViolation: Violation?
 
@@ -67,6 +68,7 @@ extension World {
     }
     settle(run)
     auditReadyNodes(run)
+    if options.has(.queues) { drainQueue(run) }
     finishWorkload(run)
     if isRunning { report.convergence = now - run.unhinderedSince }
   }

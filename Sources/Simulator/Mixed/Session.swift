@@ -6,6 +6,8 @@ final class Session {
   struct Response {
     var status: Int
     var body: [UInt8] = []
+    /// Its ETag, with the quotes.
+    var tag: String = ""
   }
 
   /// Takes the responses in the order of the requests, up to the first one that is missing.
@@ -24,7 +26,7 @@ final class Session {
   fileprivate private(set) var frames: ClientConnection?
   private var operations: [ClientOperation] = []
   private var output: [UInt8] = []
-  private var stream: ResponseStream = ResponseStream(keepsFields: false)
+  private var stream: ResponseStream = ResponseStream(keepsFields: true)
   private var current: Response = Response(status: 0)
   private var received: Int = 0
 
@@ -39,8 +41,10 @@ final class Session {
     frames = ClientConnection(sender: sender)
   }
 
-  static func request(_ method: String, _ target: String, _ body: String? = nil) -> [UInt8] {
-    HTTPRequest(method, target, host: "kvd").bytes(body: body.map { Array($0.utf8) })
+  static func request(_ method: String, _ target: String, _ body: String? = nil, field: String? = nil) -> [UInt8] {
+    var request: HTTPRequest = HTTPRequest(method, target, host: "kvd")
+    if let field { request.fields = [field] }
+    return request.bytes(body: body.map { Array($0.utf8) })
   }
 
   fileprivate var isComplete: Bool { received == responses.count }
@@ -67,7 +71,7 @@ final class Session {
     var offset: Int = 0
     while !isComplete, let part = try stream.next(bytes, &offset) {
       switch part {
-      case .head: current = Response(status: stream.status)
+      case .head: current = Response(status: stream.status, tag: stream.fields["etag"] ?? "")
       case .body(let range): current.body += UnsafeBufferPointer(rebasing: bytes[range])
       case .end: (responses[received], received) = (current, received + 1)
       }

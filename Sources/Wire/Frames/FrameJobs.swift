@@ -113,9 +113,18 @@ package struct JobAnswer {
     self.value = value
   }
 
-  /// Whether a worker may answer with this status. Others are for nodes to say: 503, for one, that a request wasn't
-  /// done and may be repeated.
+  /// Whether a worker may answer with this status.
   package static func isPermitted(_ status: UInt16) -> Bool {
+    isUnambiguous(status) || status >= 400 && HTTPStatus(rawValue: status) != nil
+  }
+
+  /// Is added to a worker's status that would otherwise be taken for a node's, and make clients retry.
+  @inlinable package static var ownStatusOffset: UInt16 { 1000 }
+
+  /// The status of the sender's result.
+  package var senderStatus: UInt16 { Self.isUnambiguous(status) ? status : status + Self.ownStatusOffset }
+
+  private static func isUnambiguous(_ status: UInt16) -> Bool {
     switch status {
     case 0, 200, 201, 202, 204: true
     case 400, 401, 403, 404, 406, 409, 410, 412, 413, 415, 422, 428, 500, 501, 502: true

@@ -60,6 +60,15 @@
   /// Deletes up to 10,000 keys of a map. The key is `/` and their prefix, or `*` for the whole map. The value is the
   /// `next` of the previous result, which is JSON as in HTTP.
   case deleteKeys = 31
+  /// Operations on the consumer groups of the log that the key names. The value is lines of `name=value`, and the
+  /// result is JSON, both as in HTTP.
+  case takeMessages = 32
+  /// Acknowledges, retries or extends deliveries, or requeues or discards dead letters.
+  case updateMessages = 33
+  /// Describes groups, or lists dead letters.
+  case readGroups = 34
+  /// Creates, changes or deletes a group.
+  case setGroup = 35
 
   /// Whether it is an increment, whose value is a number.
   @inlinable package var isIncrement: Bool { if case .increment = self { true } else { false } }
@@ -76,7 +85,7 @@
   package var isWrite: Bool {
     switch self {
     case .get, .pointerGet, .list, .lost, .readMessages, .readChanges, .listValues, .readRing, .readPartition, .takeJob,
-      .pullJob, .summarize, .readMapSettings:
+      .pullJob, .summarize, .readMapSettings, .readGroups:
       false
     default: true
     }
@@ -88,7 +97,7 @@ extension FrameOperation {
   @inlinable var wantsReply: Bool {
     switch self {
     case .get, .pointerGet, .list, .lost, .readMessages, .readChanges, .listValues, .readRing, .readPartition, .takeJob,
-      .pullJob, .summarize, .readMapSettings:
+      .pullJob, .summarize, .readMapSettings, .readGroups, .takeMessages:
       true
     default: false
     }
@@ -96,7 +105,8 @@ extension FrameOperation {
   /// Whether its key is the name of an ordered log.
   package var concernsLog: Bool {
     switch self {
-    case .appendMessage, .readMessages, .setLog, .restoreLog: true
+    case .appendMessage, .readMessages, .setLog, .restoreLog, .takeMessages, .updateMessages, .readGroups, .setGroup:
+      true
     default: false
     }
   }

@@ -5,10 +5,12 @@
   case created = 201
   case accepted = 202
   case noContent = 204
+  case partialContent = 206
   case notModified = 304
   case temporaryRedirect = 307
   case badRequest = 400
   case unauthorized = 401
+  case paymentRequired = 402
   case forbidden = 403
   case notFound = 404
   case methodNotAllowed = 405
@@ -25,9 +27,13 @@
   case expectationFailed = 417
   case misdirectedRequest = 421
   case unprocessableContent = 422
+  case locked = 423
+  case failedDependency = 424
+  case tooEarly = 425
   case preconditionRequired = 428
   case tooManyRequests = 429
   case headerFieldsTooLarge = 431
+  case unavailableForLegalReasons = 451
   case internalServerError = 500
   case notImplemented = 501
   case badGateway = 502
@@ -44,10 +50,12 @@
     case .created: "HTTP/1.1 201 Created\r\n"
     case .accepted: "HTTP/1.1 202 Accepted\r\n"
     case .noContent: "HTTP/1.1 204 No Content\r\n"
+    case .partialContent: "HTTP/1.1 206 Partial Content\r\n"
     case .notModified: "HTTP/1.1 304 Not Modified\r\n"
     case .temporaryRedirect: "HTTP/1.1 307 Temporary Redirect\r\n"
     case .badRequest: "HTTP/1.1 400 Bad Request\r\n"
     case .unauthorized: "HTTP/1.1 401 Unauthorized\r\n"
+    case .paymentRequired: "HTTP/1.1 402 Payment Required\r\n"
     case .forbidden: "HTTP/1.1 403 Forbidden\r\n"
     case .notFound: "HTTP/1.1 404 Not Found\r\n"
     case .methodNotAllowed: "HTTP/1.1 405 Method Not Allowed\r\n"
@@ -64,9 +72,13 @@
     case .expectationFailed: "HTTP/1.1 417 Expectation Failed\r\n"
     case .misdirectedRequest: "HTTP/1.1 421 Misdirected Request\r\n"
     case .unprocessableContent: "HTTP/1.1 422 Unprocessable Content\r\n"
+    case .locked: "HTTP/1.1 423 Locked\r\n"
+    case .failedDependency: "HTTP/1.1 424 Failed Dependency\r\n"
+    case .tooEarly: "HTTP/1.1 425 Too Early\r\n"
     case .preconditionRequired: "HTTP/1.1 428 Precondition Required\r\n"
     case .tooManyRequests: "HTTP/1.1 429 Too Many Requests\r\n"
     case .headerFieldsTooLarge: "HTTP/1.1 431 Request Header Fields Too Large\r\n"
+    case .unavailableForLegalReasons: "HTTP/1.1 451 Unavailable For Legal Reasons\r\n"
     case .internalServerError: "HTTP/1.1 500 Internal Server Error\r\n"
     case .notImplemented: "HTTP/1.1 501 Not Implemented\r\n"
     case .badGateway: "HTTP/1.1 502 Bad Gateway\r\n"

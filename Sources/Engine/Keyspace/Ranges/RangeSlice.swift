@@ -136,7 +136,9 @@ struct RangeSlice {
       var record: RecordView?
       if query.partitions.contains(partition), key.starts(with: query.prefix) {
         record = shard.store.peek(KeyRef(map: map, key: key))
-        if record!.isExpired(at: shard.wall) || !keyspace.isListed(record!, in: PartitionID(UInt16(partition)), shard) {
+        if shard.store.hasExpired(record!, at: shard.wall)
+          || !keyspace.isListed(record!, in: PartitionID(UInt16(partition)), shard)
+        {
           (record, work) = (nil, work + Self.recordCost)
         }
       }
