@@ -49,6 +49,8 @@ package final class Node {
   private var output = NodeOutput()
   private var publisher: ViewPublisher
   private var publishedAt: UInt64 = 0
+  /// The view that the phase was derived from. Reading its topology is too expensive for every tick.
+  private var checkedView: ClusterView?
   private var opening: DirectoryOpening?
   private var storage: Storage?
   private var shutdown: Shutdown?
@@ -189,8 +191,10 @@ package final class Node {
       let isFinal = reason == .left || shutdown != nil
       phase = .stopped(isFinal ? failure.map(Ending.failed) ?? .stopped(discardsData: false) : .restart(reason))
     } else {
-      checkDirectory(now)
-      if ending == nil { updatePhase() }
+      if exchange(&checkedView, with: view) !== view || shutdown != nil {
+        checkDirectory(now)
+        if ending == nil { updatePhase() }
+      }
       checkIsolation(now)
       if let deadline = shutdown?.deadline, now >= deadline, ending == nil { advanceShutdown(now) }
     }

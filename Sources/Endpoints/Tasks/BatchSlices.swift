@@ -41,6 +41,9 @@ final class BatchRemainder: RequestTask {
   }
 
   func resume(_ context: inout some TaskHost) {
+    if context.connections.bursts.isReached, context.connections.find(batch.connection)?.pointee.elements ?? 0 > 0 {
+      return context.connections.bursts.waiting.append(.task(id))
+    }
     do {
       try advance(&context)
       guard next == request.items.count else { return yieldTurn(&context) }

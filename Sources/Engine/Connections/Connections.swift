@@ -28,6 +28,8 @@ package struct Connections: ~Copyable {
   var largeSends: ArraySlice<ConnectionID> = []
   /// Whether any of these may be in use.
   var hasTurnsDue: Bool = false
+  /// What pipelines and batches may have in flight.
+  package var bursts: BurstLimit = BurstLimit()
   /// When connections are next checked for timeouts (monotonic milliseconds).
   var nextSweep = UInt64.max
   /// Bytes of bodies being collected in memory, over all connections.

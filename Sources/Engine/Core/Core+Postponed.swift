@@ -30,6 +30,15 @@ extension Core {
     if operations.pacer.isActive { executePacedReads() }
     if !operations.copyRequests.isEmpty { settleCopies() }
     if !operations.lastWords.isEmpty { giveLastWords() }
+    guard connections.bursts.update(pending: operations.postponed.count, now: monotonic) else { return }
+    for owner in exchange(&connections.bursts.waiting, with: []) {
+      switch owner {
+      case .task(let id): tasks.wake(id)
+      case .connection(let id):
+        connections.parked.append(id)
+        connections.hasTurnsDue = true
+      }
+    }
   }
 
   @inline(never)

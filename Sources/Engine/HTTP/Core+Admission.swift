@@ -13,6 +13,10 @@ extension Core {
     if budget.isSpent { shard.turn.inputBudget = TurnBudget(size: shard.configuration.turnBudget / 4) }
     while !shard.turn.inputBudget.isSpent, let id: ConnectionID = connections.parked.popFirst() {
       guard let connection = connections.find(id) else { continue }
+      if connections.bursts.isReached, connection.pointee.output.gaps > 0 {
+        connections.bursts.waiting.append(.connection(id))
+        continue
+      }
       let before: Int = shard.turn.inputBudget.remaining
       connections.dequeue(connection)
       resumeBlocked()

@@ -72,7 +72,8 @@ package struct BatchResults {
 
   /// Allocates for results like those so far, since growing would copy all of them in one turn.
   package mutating func reserveCapacity(limit: Int) {
-    if added > 0 { text.reserveCapacity(min(limit, text.count / added * ranges.count / 8 * 9)) }
+    let each: Int = added > 0 ? text.count / added : Head.maximumCount / 2
+    text.reserveCapacity(min(limit, each * ranges.count / 8 * 9))
   }
 
   /// Copies about `limit` more bytes of the response into a block of `responseCount` bytes. Returns true at its end.
