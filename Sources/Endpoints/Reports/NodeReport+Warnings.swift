@@ -89,7 +89,8 @@ extension NodeReport {
         return Warning(
           name: "rivals",
           text: "The nodes of an older cluster with the same name wait with their data, one of them at \($0.address). "
-            + "To use that data, stop this cluster and empty its directories. To discard it, run kvd recover there.")
+            + "To use that data, stop this cluster and empty its directories. "
+            + "To discard it, run kvd recover on one of them.")
       }
       let size = $0.size > 0 ? " of \($0.size) node\($0.size == 1 ? "" : "s")" : ""
       let use = $0.isLed ? "clients should use \($0 == preferred ? "that" : "this") one" : "it has no leader"

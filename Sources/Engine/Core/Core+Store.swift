@@ -7,6 +7,12 @@ extension Core {
     // Watchers hear of removals before these are cleaned away, and of what expires.
     if operations.feed.isUsed { advanceFeed() }
     if !shard.turn.pausesMaintenance {
+      // A lone node loses no lease, so only overdue work shows that it was paused.
+      if !shard.store.leases.isEmpty, !shard.isReplicated, !shard.turn.hasMaintenance,
+        shard.store.nextExpiry < wall - 250
+      {
+        shard.store.leases.resumedAt = wall
+      }
       // A replicated store also sends its removals in this turn.
       shard.turn.hasMaintenance =
         shard.store.maintain(now: wall, budget: shard.isReplicated ? 128 << 10 : 256 << 10)

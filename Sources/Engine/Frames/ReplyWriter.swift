@@ -73,7 +73,9 @@ extension ReplyWriter {
     }
     // Released clients expect no time to live from an increment.
     if result.timeToLive > 0,
-      operation == .increment ? connection.pointee.peer!.pointee.isNode : kind == .value || kind == .nothing
+      operation == .increment
+        ? connection.pointee.peer!.pointee.isNode && shard.cluster.permits(.standardHTTP)
+        : kind == .value || kind == .nothing
     {
       kind = .mortalValue
       body = mortal(body, result.timeToLive, &shard)

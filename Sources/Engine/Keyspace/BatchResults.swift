@@ -156,6 +156,7 @@ package struct BatchResults {
   private mutating func write(_ head: Head, to start: UnsafeMutablePointer<UInt8>) -> UnsafeMutablePointer<UInt8> {
     var end = start + Text.write("{\"status\":", to: start)
     end += Text.writeDecimal(UInt64(head.status.code), to: end)
+    if head.status.isHandlers { end += Text.write(",\"handler\":true", to: end) }
     if head.staleness != .none {
       end += Text.write(",\"stale\":\"", to: end)
       end += Text.write(head.staleness.word, to: end)

@@ -164,25 +164,32 @@ extension Keyspace {
       result.hasRevision = result.revision.offset > .none
       return result
     }
-    let time: UInt64 = shard.wall
+    let flags = shard.store.writeFlags
+    defer { shard.store.writeFlags = flags }
+    let run = shard.store.begin(batch.partition)
     do throws(StoreError) {
-      try shard.store.writeRun(count: batch.order.count, in: batch.partition) { (index, store) throws(StoreError) in
-        try Self.write(batch.keys[batch.order[index]], to: &store, time: time)
+      for index in batch.order {
+        shard.store.writeFlags = index == last ? flags : flags | RecordLayout.isContinued
+        try write(batch.keys[index], &shard)
       }
     } catch {
+      let isDone = shard.store.takeBack(run, of: batch.partition)
+      precondition(isDone, "there is space for all that values had replaced")
       return OperationResult(Problem(error))
     }
+    shard.store.end(run, of: batch.partition)
     result.revision = batch.keys[last].written!
     return result
   }
 
-  private static func write(_ key: AtomicBatch.Key, to store: inout Store, time: UInt64) throws(StoreError) {
+  private mutating func write(_ key: AtomicBatch.Key, _ shard: inout Shard) throws(StoreError) {
     let revision: Revision?
     if key.exists {
-      let stored = try store.put(key.key, key.value, contentType: key.contentType, expiry: key.expiry, time: time)
+      let stored = try shard.store.put(
+        key.key, key.value, contentType: key.contentType, expiry: key.expiry, time: shard.wall)
       revision = stored.revision(in: key.key.partition)
     } else {
-      revision = try store.remove(key.key, time: time)
+      revision = try shard.store.remove(key.key, time: shard.wall)
     }
     // The result is already encoded with the predicted revision.
     guard revision == key.written else { throw .full }

@@ -3,7 +3,9 @@ import Wire
 /// Writes messages and values into JSON documents.
 package enum MessageJSON {
   /// Appends the time, type and value of a message, and closes its object.
-  package static func appendMembers(of message: RecordView, to text: inout [UInt8]) {
+  ///
+  /// - Parameter isExact: whether malformed JSON is in Base64. Pages of logs show it like a JSON string, as released.
+  package static func appendMembers(of message: RecordView, isExact: Bool = false, to text: inout [UInt8]) {
     appendJSON(",\"time\":", to: &text)
     appendJSONInteger(message.time, to: &text)
     if message.contentTypeCode != 0 {
@@ -11,6 +13,11 @@ package enum MessageJSON {
       appendType(message, to: &text)
     }
     appendJSON(",\"value\":", to: &text)
+    if isExact, message.contentTypeCode == ContentType.json, (try? JSONValue(validating: message.value)) == nil {
+      appendJSON("\"", to: &text)
+      Base64.append(message.value, to: &text)
+      return appendJSON("\",\"base64\":true}", to: &text)
+    }
     appendJSON(append(message, to: &text) ? ",\"base64\":true}" : "}", to: &text)
   }
 

@@ -76,25 +76,6 @@ extension Store {
     throw .full
   }
 
-  /// Writes the records that `reserve` has made room for, one for each index.
-  mutating func writeRun(count: Int, in id: PartitionID, _ write: (Int, inout Store) throws(StoreError) -> Void)
-    throws(StoreError)
-  {
-    let (flags, run): (UInt8, Run) = (writeFlags, begin(id))
-    defer { writeFlags = flags }
-    do throws(StoreError) {
-      for index in 0..<count {
-        writeFlags = index == count - 1 ? flags : flags | RecordLayout.isContinued
-        try write(index, &self)
-      }
-    } catch {
-      let isDone: Bool = takeBack(run, of: id)
-      precondition(isDone, "there is space for all that values had replaced")
-      throw error
-    }
-    end(run, of: id)
-  }
-
   /// From now on everything that is written to the partition can be taken back, until `end` or `takeBack`.
   mutating func begin(_ id: PartitionID) -> Run {
     let p = partition(id)

@@ -21,6 +21,9 @@ extension Core {
     }
     if request.concernsGroup {
       let operation: Operation = try request.groupOperation(&shard)
+      // Hundreds of tickets take as long to parse as a deep pipeline.
+      shard.turn.inputBudget.charge(8 * operation.body.count)
+      if 8 * operation.body.count > TurnBudget.stepCost { request.entry.connection.pointee.isBulk = true }
       return try endpoints.serve(
         operation, Endpoint.Request(head: request.head, bytes: request.bytes, body: request.body, entry: request.entry),
         &self)

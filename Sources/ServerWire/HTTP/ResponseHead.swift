@@ -190,7 +190,8 @@ import Wire
     var at = Text.write("Access-Control-Allow-Origin: *\r\nVary: Origin\r\n", to: bytes)
     guard let allow else {
       at += Text.write("Access-Control-Expose-Headers: ETag, Location, Retry-After, Kvd-Stale, ", to: bytes + at)
-      return at + Text.write("Kvd-TTL, Content-Range, Idempotency-Replayed, WWW-Authenticate\r\n", to: bytes + at)
+      return at
+        + Text.write("Kvd-TTL, Kvd-Handler, Content-Range, Idempotency-Replayed, WWW-Authenticate\r\n", to: bytes + at)
     }
     at += Text.write("Access-Control-Allow-Methods: ", to: bytes + at)
     at += ResponseHead.copy(allow, to: bytes + at)

@@ -79,11 +79,12 @@ package struct Rivals: Sendable {
   package mutating func note(_ offer: SnapshotOffer, beside topology: Topology, _ address: PeerAddress, _ now: UInt64)
     -> ClusterID?
   {
+    let cluster: ClusterID = ClusterID(high: UInt64(offer.file.generation) << 32, low: UInt64(offer.run))
+    if offer.isForced { all.removeAll { $0.cluster == cluster } }
     // A history that has forgotten its beginning may descend from the offered data.
     guard offer.isDisplaced, topology.isWritten, topology.history.runs.last?.generation == 0,
       offer.file.generation < topology.origin
     else { return nil }
-    let cluster: ClusterID = ClusterID(high: UInt64(offer.file.generation) << 32, low: UInt64(offer.run))
     let isNew: Bool = note(cluster, isWritten: true, isLed: true, size: 0, address, now)
     if let index: Int = all.firstIndex(where: { $0.cluster == cluster }) { all[index].isDisplaced = true }
     return isNew ? cluster : nil

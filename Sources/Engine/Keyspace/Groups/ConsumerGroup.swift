@@ -112,7 +112,8 @@ struct ConsumerGroup {
     let horizon: UInt64 = shard.has(.deliversHeldMessages) ? .max : shard.wall
     var known: ArraySlice<Delivery> = ArraySlice(held)
     if held.isEmpty {
-      known += deliveries.due(at: horizon, limit: request.limit, shard.store).filter { !isExhausted($0) }
+      known += deliveries.due(at: horizon, limit: request.limit, shard.store) { [state] in $0.attempts < state.attempts
+      }
     }
     var bytes: Int = 0
     for _ in 0..<(held.isEmpty ? request.limit : held.count) where bytes < Self.sliceBytes {
@@ -151,7 +152,9 @@ struct ConsumerGroup {
       finish(delivery, shard.store)
       return true
     }
-    guard delivery.isHeld else { return request.action == .retry }
+    guard delivery.isHeld, delivery.deadline > shard.wall || !isExhausted(delivery) else {
+      return request.action == .retry
+    }
     delivery.isHeld = request.action == .touch
     delivery.deadline =
       shard.wall
@@ -184,7 +187,9 @@ struct ConsumerGroup {
       moved.finish(delivery, shard.store)
       if let letter: DeadLetter = content(of: delivery, shard.store) { moved.add(letter) }
     }
-    if (try? moved.save(claim: .adjustment, &shard)) != nil {
+    // On a full node, a copy is worth the overdraft if it lets the log drop many finished messages.
+    let freesMore: Bool = state.next - floor > 2 * deliveries.count
+    if (try? moved.save(claim: freesMore ? .adjustment : .write, &shard)) != nil {
       self = moved
       return
     }
@@ -196,8 +201,8 @@ struct ConsumerGroup {
   }
 
   mutating func add(_ letter: DeadLetter) {
-    changes.put(.letter(state.letterEnd), letter.bytes)
     changes.put(.marker(letter.position), [])
+    changes.put(.letter(state.letterEnd), letter.bytes)
     state.letterEnd += 1
   }
 
@@ -239,9 +244,9 @@ struct ConsumerGroup {
       try save(&shard)
       return false
     }
+    _ = try keys.withKey(.state) { (key) throws(StoreError) in try shard.store.remove(key, time: shard.wall) }
     deliveries.removeAll(&changes)
-    setDirectory(shard.store.groupNames(of: keys.log).filter { $0 != keys.group })
-    changes.remove(.state)
+    setDirectory(shard.store.groupNames(of: keys.log))
     try changes.apply(keys, claim: .removal, &shard)
     return true
   }
@@ -255,7 +260,10 @@ struct ConsumerGroup {
 extension Store {
   /// The names of a log's groups, in order.
   func groupNames(of log: KeyRef) -> [[UInt8]] {
-    GroupKeys(log: log, group: []).record(.directory, self)?.value.split(separator: 0).map(Array.init) ?? []
+    // After a failover, the directory may name a group that has no state.
+    let names: [[UInt8]] =
+      GroupKeys(log: log, group: []).record(.directory, self)?.value.split(separator: 0).map(Array.init) ?? []
+    return names.filter { GroupKeys(log: log, group: $0).record(.state, self) != nil }
   }
 
   func groups(of log: KeyRef) -> [ConsumerGroup] {

@@ -67,10 +67,12 @@ struct DeliveryTable {
   // MARK: Reading
 
   /// The first deliveries whose deadline is not after `time`.
-  mutating func due(at time: UInt64, limit: Int = .max, _ store: borrowing Store) -> [Delivery] {
+  mutating func due(
+    at time: UInt64, limit: Int = .max, _ store: borrowing Store, where isWanted: (Delivery) -> Bool = { _ in true }
+  ) -> [Delivery] {
     var found: [Delivery] = []
     for index in pages.indices where pages[index].summary.earliest <= time && found.count < limit {
-      found += read(index, store).lazy.filter { $0.deadline <= time }.prefix(limit - found.count)
+      found += read(index, store).filter { $0.deadline <= time && isWanted($0) }.prefix(limit - found.count)
     }
     return found
   }
@@ -113,8 +115,8 @@ struct DeliveryTable {
 
   /// Adds the changed pages to `changes`, and appends the summaries and the last page to the state record.
   mutating func save(to state: inout [UInt8], _ changes: inout GroupChanges, _ store: borrowing Store) {
-    rebalance(&changes, store)
     var highest: UInt64 = pages.reduce(0) { max($0, $1.summary.number) }
+    rebalance(&changes, store)
     state.append(raw: pages.count)
     for index in pages.indices {
       if exchange(&pages[index].isChanged, with: false) {
@@ -126,10 +128,10 @@ struct DeliveryTable {
           if delivery.isHeld { summary.tokens |= 1 &<< delivery.token }
         }
         if index < pages.count - 1 {
-          if summary.number == 0 {
-            highest += 1
-            summary.number = highest
-          }
+          // The old record stays valid until the state is written.
+          if summary.number != 0 { changes.remove(.page(summary.number)) }
+          highest += 1
+          summary.number = highest
           changes.put(.page(summary.number), deliveries.withUnsafeBytes { Array($0) })
         }
         pages[index].summary = summary

@@ -6,7 +6,7 @@ import Wire
 /// The keys of a consumer group's records, which are in the partition of its log.
 struct GroupKeys {
   /// The kinds of records.
-  enum Part {
+  enum Part: Hashable {
     /// The names of all groups of the log.
     case directory
     case state
@@ -30,7 +30,7 @@ struct GroupKeys {
     text.append(RecordLayout.groupPartMark)
     text += log.name
     text.append(0)
-    if case .directory = part {} else { text += group }
+    if part != .directory { text += group }
     switch part {
     case .directory: break
     case .state: text[0] = RecordLayout.groupMark
@@ -53,36 +53,36 @@ struct GroupKeys {
   func record(_ part: Part, _ store: borrowing Store) -> RecordView? { withKey(part) { store.peek($0) } }
 }
 
-/// Changes of a group's records, which every copy applies completely or not at all.
+/// Changes of a group's records. They can be too large for an atomic run, so they are written in an order of which any
+/// prefix is consistent: new records, then the state that refers to them, then the removal of the old ones.
 struct GroupChanges {
-  private var changes: [(part: GroupKeys.Part, value: [UInt8]?)] = []
+  private var added: [(part: GroupKeys.Part, value: [UInt8])] = []
+  private var removed: [GroupKeys.Part] = []
   /// The bytes of all values so far.
   private(set) var bytes: Int = 0
 
   mutating func put(_ part: GroupKeys.Part, _ value: [UInt8]) {
-    changes.append((part, value))
+    added.append((part, value))
     bytes += value.count
+    // A requeued message that fails again keeps its marker.
+    if removed.last == part { removed.removeLast() }
   }
 
-  mutating func remove(_ part: GroupKeys.Part) { changes.append((part, nil)) }
+  mutating func remove(_ part: GroupKeys.Part) { removed.append(part) }
 
+  /// Changes nothing if it throws.
   func apply(_ keys: GroupKeys, claim: Store.Claim, _ shard: inout Shard) throws(StoreError) {
-    var room: Store.RunRoom = Store.RunRoom()
-    let overhead: Int = RecordLayout.headerCount + keys.log.keyCount + keys.group.count + 24
-    for change in changes { room.add(overhead + (change.value?.count ?? 0), expires: false) }
-    try shard.store.reserve(room, in: keys.log.partition, for: claim, time: shard.wall)
-    let time: UInt64 = shard.wall
-    try shard.store.writeRun(count: changes.count, in: keys.log.partition) { (index, store) throws(StoreError) in
-      try keys.withKey(changes[index].part) { (key) throws(StoreError) in
-        guard let value: [UInt8] = changes[index].value else {
-          _ = try store.remove(key, time: time)
-          return
-        }
-        _ = try value.withUnsafeBufferPointer { (value) throws(StoreError) in
-          try store.put(key, UnsafeRawBufferPointer(value), time: time)
+    var obsolete: [GroupKeys.Part] = []
+    defer { for part in obsolete { keys.withKey(part) { _ = try? shard.store.remove($0, time: shard.wall) } } }
+    for (part, value) in added {
+      let stored: PutResult = try keys.withKey(part) { (key) throws(StoreError) in
+        try value.withUnsafeBufferPointer { (value) throws(StoreError) in
+          try shard.store.put(key, UnsafeRawBufferPointer(value), time: shard.wall, claim: claim)
         }
       }
+      if !stored.existed { obsolete.append(part) }
     }
+    obsolete = removed
   }
 }
 

@@ -100,7 +100,7 @@ struct MessageList {
       ticket.append(group: group, to: &text)
       appendJSON("\"", to: &text)
     }
-    MessageJSON.appendMembers(of: content.message, to: &text)
+    MessageJSON.appendMembers(of: content.message, isExact: true, to: &text)
     count += 1
   }
 }

@@ -68,7 +68,9 @@ struct GroupRequest {
     for (name, value) in parameters {
       guard name.equals("group") || action.parameters.contains(where: { name.equals($0) }) else {
         throw shard.turn.unknownParameter(
-          name, known: (["group"] + action.parameters.map(\.description)).joined(separator: ", "))
+          name,
+          known: (["group"] + action.parameters.map(\.description) + (action == .take ? ["wait"] : [])).joined(
+            separator: ", "))
       }
       try read(name, value)
     }
@@ -130,6 +132,8 @@ struct GroupRequest {
         ? .max : try integer(in: 0...Int64.max, "from must be a position, or now.")
     } else if name.equals("attempts") {
       attempts = try integer(in: 1...1_000_000_000, "attempts must be an integer from 1 to 1,000,000,000.")
+    } else if name.equals("groups") {
+      guard value.isEmpty || value.asBoolean == true else { throw Problem(.invalid, "groups must be true.") }
     } else if name.equals("trim") {
       trims = value.asBoolean
       if trims == nil { throw Problem(.invalid, "trim must be true or false.") }

@@ -5,6 +5,9 @@ import Wire
 
 // Executes the operations on consumer groups, at the owner of their log.
 extension Keyspace {
+  /// What taking or finishing a message costs of the `TurnBudget`.
+  private static var deliveryCost: Int { 1 << 10 }
+
   /// The status `accepted` means that the operation has to be sent again; see `WaitingWriteTask`.
   mutating func executeOnGroup(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
     let request: GroupRequest
@@ -42,7 +45,7 @@ extension Keyspace {
     }
     if isAvailable || list.count > 0 { try group.save(&shard) }
     if group.floor != floor { trimFinished(group.keys.log, &shard) }
-    shard.turn.budget.charge(list.text.count + list.count * TurnBudget.operationCost)
+    shard.turn.budget.charge(list.text.count + list.count * Self.deliveryCost)
     // The deliveries follow their messages in the partition, so a confirmed result has only committed messages.
     return list.count == 0
       ? OperationResult(status: .accepted) : written(json(list.text + "]}\n".utf8, &shard), group, shard)
@@ -56,7 +59,7 @@ extension Keyspace {
     guard stale.count < request.tickets.count else { return OperationResult(.staleTicket) }
     try group.save(&shard)
     if group.floor != floor { trimFinished(group.keys.log, &shard) }
-    shard.turn.budget.charge(request.tickets.count * TurnBudget.operationCost)
+    shard.turn.budget.charge(request.tickets.count * Self.deliveryCost)
     var text: JSONWriter = JSONWriter()
     text.object { $0.array("stale") { for ticket in stale { $0.add(nil, ticket.position) } } }
     return written(json(text.finish(), &shard), group, shard)
@@ -161,6 +164,8 @@ extension Keyspace {
     guard settings.messages | settings.bytes != 0, let floor: UInt64 = shard.store.groups(of: key).map(\.floor).min()
     else { return false }
     let unfinished: Int = Int(end(of: key, settings, shard)) - Int(floor + settings.base)
+    // Otherwise a request that exceeds the limits by itself would be refused forever.
+    guard unfinished > 0 else { return false }
     let average: Int =
       shard.store.messageLog(key.name, in: key.partition).map { $0.pointee.bytes / max(1, $0.pointee.count) } ?? 0
     return settings.messages > 0 && unfinished + count > settings.messages

@@ -49,7 +49,9 @@ struct Backlog: ~Copyable {
   func queue(for operation: UnsafePointer<Operation>, from connection: ConnectionID?, on core: Int) -> Source? {
     let partition: PartitionID = operation.pointee.key.partition
     let source: Source = operation.pointee.isRelayed ? .relayed(partition) : .client(core: core, connection)
-    if queues[source] != nil || Operation.readsWholeValue(operation) { return source }
+    if queues[source] != nil || Operation.readsWholeValue(operation) || operation.pointee.kind.concernsGroup {
+      return source
+    }
     if [.list, .listValues, .readChanges].contains(operation.pointee.kind) { return .scans }
     // A job without an answer does not name its client.
     guard connection == nil, operation.pointee.kind.isOrdered else { return nil }
