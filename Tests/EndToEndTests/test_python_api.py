@@ -403,3 +403,26 @@ def test_closing_a_client_ends_what_waits(kv, values, space):
     assert isinstance(waiting[2].exception(10), (kvd.ClosedError, kvd.UnknownOutcomeError))
     with pytest.raises(kvd.ClosedError):
         values.get("k")
+
+
+def test_the_settings_for_leases_and_reads_are_stored(values):
+    settings = values.configure(lease=True, read="committed", cache_control="max-age=60")
+    assert (settings.lease, settings.read, settings.cache_control) == (True, "committed", "max-age=60")
+    settings = values.update_settings(cache_control=None, read=None)
+    assert (settings.lease, settings.read, settings.cache_control) == (True, "local", None)
+
+
+def test_the_status_of_a_worker_arrives_without_a_retry(values):
+    def refuse(status):
+        calls.append(status)
+        raise kvd.RefusedError(status, "no")
+
+    calls, statuses = [], [405, 408, 429, 503, 504]
+    values.configure(mode="checked")
+    background(values.handle, "t", lambda request: refuse(request.body), concurrency=1)
+    background(values.check, lambda write: refuse(write.new), concurrency=1)
+    for call in (lambda status: values.send("k", "t", status), lambda status: values.set("k", status),
+                 lambda status: values.set_many({"k": status})):
+        calls.clear()
+        assert [status_of(call, status) for status in statuses] == calls == statuses
+        assert status_of(call, 599) == status_of(call, 200) == 500

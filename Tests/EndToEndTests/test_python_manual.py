@@ -23,6 +23,9 @@ async def main(blocking: kvd.Client, asynchronous: kvd.AsyncClient) -> None:
     assert_type(await data.get_many(["k"]), dict[str, bytes])
     assert_type(next(text.items()), tuple[str, str])
     assert_type(await anext(asynchronous.log("l", kvd.TEXT).messages()), kvd.Message[str])
+    assert_type(blocking.log("l", kvd.TEXT).queue("g").take(), list[kvd.Job[str]])
+    assert_type(await (await asynchronous.log("l").queue("g").take())[0].done(), bool)
+    assert_type(text.get_or_compute("k", lambda: ""), str)
     text.set("k", b"")  # type: ignore[arg-type]
     text.get("k", reed="local")  # type: ignore[call-arg]
     await text.delete("k")  # type: ignore[misc]

@@ -83,6 +83,8 @@ def _scan_reads(text: str, count: int) -> tuple[list[str], list[str]]:
 
 def _error(result: Result) -> KVError:
     status, reason = result["status"], result.get("detail", "")
+    if "handler" in result:
+        return refusal(status, reason)
     if status == 504:
         return UnknownOutcomeError(reason)
     return UnavailableError(reason) if status in RETRYABLE else refusal(status, reason)
@@ -134,7 +136,7 @@ class BulkOperations(KeyOperations[V]):
             if previous or response.is_repeated:
                 results.items = [_combine(old, new, response.is_repeated)
                                  for old, new in zip((previous or results).items, results.items)]
-            if RETRYABLE.isdisjoint([each["status"] for each in results.items]):
+            if RETRYABLE.isdisjoint([each["status"] for each in results.items if "handler" not in each]):
                 return results
             attempt += 1
             pause = backoff(attempt)
@@ -258,6 +260,8 @@ def _combine(old: Result, new: Result, may_be_applied: bool) -> Result:
     """Returns what two attempts say about an operation. Nodes do not remember failures with these statuses."""
     if old["status"] not in RETRYABLE and old["status"] < 500:
         return old
+    if "handler" in new:
+        return new
     if (new["status"] >= 500 or new["status"] == 429) and (may_be_applied or old["status"] == 504):
         return {"status": 504, "detail": f"The write may have been applied. {new.get('detail', '')}"}
     return new

@@ -3,7 +3,7 @@
 import os
 import ssl
 import weakref
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, TypeVar, overload
 
 from ._asyncio import AsyncRuntime
@@ -12,12 +12,14 @@ from ._blocking import BlockingRuntime
 from ._bulk import BulkOperations
 from ._cluster import Cluster
 from ._codec import JSON, Codec
+from ._compute import ComputeOperations
 from ._core import Core
 from ._effects import Asynchronous, Blocking
 from ._handlers import HandlerOperations
 from ._listing import ListingOperations
 from ._lock import LockOperations, keeping_cancellation
 from ._log import LogOperations
+from ._queue import JobOperations, QueueOperations
 from ._types import Duration
 from ._watch import WatchOperations
 
@@ -49,32 +51,66 @@ class AsyncLock(LockOperations, Asynchronous):
 
 
 class MapOperations(BulkOperations[V], AtomicOperations[V], ListingOperations[V], WatchOperations[V],
-                    HandlerOperations[V]):
+                    HandlerOperations[V], ComputeOperations[V]):
     """What the maps of both APIs have in common."""
 
 
 class Map(MapOperations[V], Blocking):
     """A namespace of keys. Get one from `Client.map`."""
 
-    def lock(self, key: str, *, ttl: Duration = 30) -> Lock:
-        """Returns a lock that is stored in `key`. If its holder fails, it is free again after `ttl`."""
-        return Lock(self, key, ttl)
+    def lock(self, key: str, *, ttl: Duration = 30, holder: str | None = None,
+             on_lost: Callable[[], object] | None = None) -> Lock:
+        """Returns a lock that is stored in `key`. If its holder fails, it is free again after `ttl`.
+
+        `holder` is the name that others can read; by default it is HOST:PID. `on_lost()` is called in the background
+        if the key was removed or replaced, or if no renewal has succeeded for `ttl`.
+        """
+        return Lock(self, key, ttl, holder, on_lost)
 
 
 class AsyncMap(MapOperations[V], Asynchronous):
     """`Map` for asyncio."""
 
-    def lock(self, key: str, *, ttl: Duration = 30) -> AsyncLock:
-        """Returns a lock that is stored in `key`. If its holder fails, it is free again after `ttl`."""
-        return AsyncLock(self, key, ttl)
+    def lock(self, key: str, *, ttl: Duration = 30, holder: str | None = None,
+             on_lost: Callable[[], object] | None = None) -> AsyncLock:
+        """Returns a lock that is stored in `key`. If its holder fails, it is free again after `ttl`.
+
+        `holder` is the name that others can read; by default it is HOST:PID. `on_lost()` is called in the background
+        if the key was removed or replaced, or if no renewal has succeeded for `ttl`.
+        """
+        return AsyncLock(self, key, ttl, holder, on_lost)
+
+
+class Job(JobOperations[V], Blocking):
+    """A job that was taken from a `Queue`. It returns there unless `done` is called in time."""
+
+
+class AsyncJob(JobOperations[V], Asynchronous):
+    """`Job` for asyncio."""
+
+
+class Queue(QueueOperations[V, Job[V]], Blocking):
+    """A consumer group, which delivers each message of a log to one worker at a time. Get one from `Log.queue`."""
+
+
+class AsyncQueue(QueueOperations[V, AsyncJob[V]], Asynchronous):
+    """`Queue` for asyncio."""
 
 
 class Log(LogOperations[V], Blocking):
     """An ordered log. Get one from `Client.log`."""
 
+    def queue(self, group: str) -> Queue[V]:
+        """Returns the queue of a consumer group. Call its `create` before the first `take`."""
+        return Queue(self, group, Job)
+
 
 class AsyncLog(LogOperations[V], Asynchronous):
     """`Log` for asyncio."""
+
+    def queue(self, group: str) -> AsyncQueue[V]:
+        """Returns the queue of a consumer group. Call its `create` before the first `take`."""
+        return AsyncQueue(self, group, AsyncJob)
 
 
 class BaseClient:

@@ -1,6 +1,7 @@
 """Deadlines, retries and idempotency keys: what every call has in common."""
 
 import itertools
+import math
 import os
 import random
 import ssl
@@ -48,7 +49,7 @@ def is_retryable(response: Response, expected: Expectation) -> bool:
         return not expected(response)
     if response.is_from_node:
         # A node's own 502 is the final response of a handler.
-        return response.status in RETRYABLE and response.status != 502
+        return response.status in RETRYABLE and response.status != 502 and not response.is_from_handler
     # A proxy responds with 404 while it has no route, and with any 5xx if it has lost the node's response. nginx then
     # applies the request's method and conditions to its error page, which can turn that into 405 or 412.
     return response.status not in PROXY_REFUSALS
@@ -189,12 +190,13 @@ class Core:
     def call(self, method: str, path: str, query: str, deadline: float, lane: str | None, headers: str = "",
              body: bytes = b"", *, is_grouped: bool = False, is_read: bool = False, has_timeout: bool = True,
              wait: float = FIRST_ATTEMPT, is_stream: bool = False, minimum: str = "",
-             expected: Expectation = is_replayed) -> Op[Response]:
+             expected: Expectation = is_replayed, waits_until: float = 0) -> Op[Response]:
         """Sends a request until there is a final response, and returns that.
 
         Each parameter in `query` starts with "&". `has_timeout` is whether the route accepts that parameter, and `wait`
         how long the node may need. A write must be idempotent, or have an idempotency key in `headers`. `is_read`
         marks a POST that changes nothing. `minimum` is a parameter that applies only to the current cluster.
+        A write with `waits_until` may wait at the node until then, which postpones its deadline.
         """
         cluster = self.cluster
         now, cluster_id = monotonic(), cluster.id
@@ -221,12 +223,20 @@ class Core:
                 target = f"{path}?timeout={milliseconds}ms{query}{minimum}"
             else:
                 target = f"{path}?{query[1:]}" if query else path
+            if waits_until:
+                target += f"&wait={max(1, math.ceil((waits_until - now) * 1000))}ms"
             data = f"{method} {target} HTTP/1.1\r\n{address.headers}{headers}\r\n".encode() + body
             if is_grouped and len(data) > MAX_GROUPED_BYTES:
                 is_grouped, lane = False, f"{lane} large"
             request = Request(address, data, lane, is_grouped, limit + grace, deadline, is_stream)
+            if waits_until:
+                request.silence += max(0, waits_until - now)
+                request.deadline = max(deadline, waits_until + GRACE)
             result: Response | Failure = yield request
             began, now = now, monotonic()
+            if waits_until and (isinstance(result, Response) or result.was_sent):
+                deadline = min(request.deadline, deadline + now - began)
+                began = max(began, min(now, waits_until))
             if isinstance(result, Failure):
                 may_be_applied |= is_write and result.was_sent
                 if now < deadline or not reason:
@@ -234,6 +244,8 @@ class Core:
                 refusals += refusals > 0
                 if now - began >= limit:
                     grace += len(body) / SLOW_BYTES_PER_SECOND
+            elif waits_until and result.needs_upgrade:
+                return result
             elif (result.status >= 400 or not result.tag) and is_retryable(result, expected):
                 if result.subscription:
                     result.subscription.close()
@@ -250,7 +262,8 @@ class Core:
                 if not is_write and result.head.find(b"cut-off") >= 0:
                     self.suspect_node()
                 # Nodes do not remember these responses, so they say nothing about an earlier attempt.
-                if may_be_applied and (result.status >= 500 or result.status in (401, 403)
+                if may_be_applied and (result.status >= 500 and not result.is_from_handler
+                                       or result.status in (401, 403)
                                        or result.status >= 400 and not result.is_from_node):
                     raise UnknownOutcomeError(f"An earlier attempt may have been applied. {result.reason}")
                 result.is_repeated = may_be_applied
@@ -267,7 +280,8 @@ class Core:
                 yield Sleep(max(0, deadline - now)) if is_last else pause
                 now = deadline if is_last else monotonic()
             attempt += 1
-        raise self._give_up(may_be_applied, reason)
+        # What a waiting write may have been granted expires by itself.
+        raise self._give_up(may_be_applied and not (waits_until and self.is_closed), reason)
 
     def in_window(self, ticket: Ticket, call: Op[T], when_full: Callable[[float], Op[None]] | None = None) -> Op[T]:
         """Runs a write when its window admits it."""

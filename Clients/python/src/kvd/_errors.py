@@ -8,6 +8,9 @@ class KVError(Exception):
 class RefusedError(KVError):
     """A node rejected the call, and nothing was changed. Handlers raise it to reject a request."""
 
+    # For an increment beyond its limit: the seconds until the counter expires, if the node reports them.
+    ttl: float | None = None
+
     def __init__(self, status: int, reason: str) -> None:
         super().__init__(status, reason)
         self.status = status

@@ -19,7 +19,7 @@ V = TypeVar("V")
 Job = dict[str, Any]
 
 POLL_SECONDS = 3
-# The error statuses that a worker may give to a sender.
+# The error statuses that nodes of every version accept from a worker.
 STATUSES = frozenset((400, 401, 403, 404, 406, 409, 410, 412, 413, 415, 422, 428, 500, 501, 502))
 
 
@@ -70,7 +70,7 @@ def _is_reply(codec: Codec[Any], response: Response) -> bool:
 
 def _rejection(status: int, reason: str) -> str:
     reason = reason.encode(errors="replace")[:1000].decode(errors="ignore")
-    return dumps({"status": status if status in STATUSES else 500, "reply": reason})
+    return dumps({"status": status if status in range(400, 600) else 500, "reply": reason})
 
 
 class HandlerOperations(KeyOperations[V]):
@@ -167,15 +167,20 @@ class HandlerOperations(KeyOperations[V]):
             job, _ = scan_object(response.body.decode())
             try:
                 yield from self._look_up_value_type(job)
+                fallback = None
                 try:
                     result = (yield from serve(job)).encode()
                 except RefusedError as error:
                     result = _rejection(error.status, error.reason).encode()
+                    if error.status not in STATUSES:
+                        fallback = _rejection(500, error.reason).encode()
                 except Exception as error:
                     logger.exception("The handler for %r of %s failed.", type, self.name)
                     result = _rejection(500, f"The handler failed: {error!r}").encode()
                 response = yield from self._finish(job, result)
-                if response.status in (400, 413):
+                if response.status == 400 and fallback:
+                    yield from self._finish(job, fallback)
+                elif response.status in (400, 413):
                     # No other worker would do better.
                     reason = f"The handler's result was refused. {response.reason}"
                     yield from self._finish(job, _rejection(response.status, reason).encode())

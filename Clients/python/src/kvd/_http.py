@@ -51,6 +51,16 @@ class Response:
         return self.header(b"content-type") == "application/problem+json"
 
     @property
+    def is_from_handler(self) -> bool:
+        """Whether a worker chose a status that would otherwise be taken for a node's."""
+        return self.header(b"kvd-handler") == "true"
+
+    @property
+    def needs_upgrade(self) -> bool:
+        """Whether some nodes of the cluster lack the requested feature."""
+        return self.status == 503 and b"requires version" in self.body
+
+    @property
     def reason(self) -> str:
         """The explanation of an error, which may come from a proxy."""
         try:

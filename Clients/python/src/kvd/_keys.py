@@ -10,7 +10,7 @@ from typing import Any, Generic, TypeVar
 from ._codec import JSON, JSON_TYPE, Codec, content_type, decode, dumps
 from ._core import FIRST_ATTEMPT, Core, check
 from ._effects import Op, Runtime, operation
-from ._errors import KVError, UnknownOutcomeError
+from ._errors import KVError, RefusedError, UnknownOutcomeError
 from ._http import Response, has_member
 from ._types import (
     Concern, Condition, Duration, Entry, Mode, ReadLevel, Revision, Settings, check_name, concern_parameter,
@@ -215,10 +215,15 @@ class KeyOperations(Generic[V]):
                   condition: Condition | None = None, concern: Concern | None = None, timeout: Duration | None = None
                   ) -> Op[int]:
         """Adds to a 64-bit counter, or to the number at a JSON Pointer, and returns the sum. A missing one counts as 0.
-        A sum beyond `min` or `max` is refused with status 409."""
+        A sum beyond `min` or `max` is refused with status 409, and the error has the counter's `ttl`."""
         query = "&op=incr" + integer("by", by) + integer("min", min) + integer("max", max) + parameter("at", at)
-        return int(check((yield from self._write(
-            "POST", key, query + ttl_parameters(ttl, renew), self._core.deadline(timeout), concern, condition))).body)
+        response = yield from self._write(
+            "POST", key, query + ttl_parameters(ttl, renew), self._core.deadline(timeout), concern, condition)
+        if response.status == 409 and (remaining := response.header(b"kvd-ttl")):
+            error = RefusedError(409, response.reason)
+            error.ttl = parse_duration(remaining)
+            raise error
+        return int(check(response).body)
 
     @operation
     def append(self, key: str, value: V, *, ttl: Duration | None = None, condition: Condition | None = None,
@@ -286,7 +291,8 @@ class KeyOperations(Generic[V]):
         fields = json.loads(check(response).body)["settings"]
         self._note_mode(fields["mode"])
         return Settings(fields["mode"], parse_duration(fields["ttl"]) or None, fields["replicas"], fields["history"],
-                        fields.get("evict"), fields.get("quota", 0), fields.get("sync", False))
+                        fields.get("evict"), fields.get("quota", 0), fields.get("sync", False),
+                        fields.get("lease", False), fields.get("read", "local"), fields.get("cache-control"))
 
     @operation
     def settings(self, *, timeout: Duration | None = None) -> Op[Settings]:
@@ -296,6 +302,7 @@ class KeyOperations(Generic[V]):
     @operation
     def configure(self, *, mode: Mode | None = None, ttl: Duration | None = None, replicas: int | None = None,
                   history: int = 0, evict: bool | None = None, quota: int = 0, sync: bool = False,
+                  lease: bool = False, read: ReadLevel = "local", cache_control: str | None = None,
                   timeout: Duration | None = None) -> Op[Settings]:
         """Replaces all settings of the map. Without `mode`, an atomic map or a cache keeps its mode."""
         fields: dict[str, object] = {"replicas": replicas, "history": history}
@@ -305,6 +312,12 @@ class KeyOperations(Generic[V]):
             fields.update(evict=evict, quota=quota)
         if sync:
             fields["sync"] = True
+        if lease:
+            fields["lease"] = True
+        if read != "local":
+            fields["read"] = read
+        if cache_control is not None:
+            fields["cache-control"] = cache_control
         if ttl is not None:
             fields["ttl"] = format_duration(ttl)
         return (yield from self._send_settings("PUT", fields, timeout))
@@ -314,6 +327,8 @@ class KeyOperations(Generic[V]):
         """Changes the settings that are given, as for `configure`, and keeps the others. None restores a default."""
         if changes.get("ttl") is not None:
             changes["ttl"] = format_duration(changes["ttl"])
+        if "cache_control" in changes:
+            changes["cache-control"] = changes.pop("cache_control")
         return (yield from self._send_settings("PATCH", changes, timeout))
 
     def _send_settings(self, method: str, fields: dict[str, object], timeout: Duration | None) -> Op[Settings]:

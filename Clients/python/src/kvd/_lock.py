@@ -1,7 +1,8 @@
-"""A lock with a lease that is renewed in the background."""
+"""A fair lock with a lease that is renewed in the background."""
 
 import asyncio
 import contextlib
+import json
 import math
 import os
 import socket
@@ -15,7 +16,7 @@ from typing import Any
 from ._cluster import logger
 from ._codec import TEXT_TYPE, dumps
 from ._core import backoff, check
-from ._effects import Op, Sleep, operation
+from ._effects import Invoke, Op, Sleep, operation
 from ._errors import ClosedError, KVError, LockLostError, RefusedError, UnavailableError
 from ._http import Response
 from ._keys import KeyOperations, revision_of
@@ -24,6 +25,8 @@ from ._types import Duration, Revision, quote_key, seconds, ttl_parameters
 POLL_SECONDS = 3.0
 # Seconds that a request gets even if the timeout of `acquire` ends sooner.
 MIN_REQUEST_TIME = 1.0
+# Seconds that one request waits. The next one joins the end of the line, but gets past a silent node behind a proxy.
+MAX_WAIT = 300.0
 
 
 @dataclass
@@ -33,6 +36,8 @@ class Lease:
     valid_until: float
     process: object
     cancel_renewal: Callable[[], object] = lambda: None
+    # Whether it was released, or its loss was reported.
+    has_ended: bool = False
 
 
 def _caller() -> object:
@@ -56,13 +61,16 @@ def keeping_cancellation(pending: BaseException | None) -> Iterator[None]:
 
 
 class LockOperations:
-    def __init__(self, keys: KeyOperations[Any], key: str, ttl: Duration) -> None:
+    def __init__(self, keys: KeyOperations[Any], key: str, ttl: Duration, holder: str | None = None,
+                 on_lost: Callable[[], object] | None = None) -> None:
         self._keys = keys
         self._core = keys._core
         self._runtime = keys._runtime
         self._key = key
         self._path = keys._path + "/" + quote_key(key)
         self._ttl = seconds(ttl)
+        self._name = holder
+        self._on_lost = on_lost
         self._lease: Lease | None = None
         self._holder: object = None
         # Threads or tasks that share this object, and lost the lock to another of them, must not see its lease.
@@ -87,6 +95,7 @@ class LockOperations:
         with self._core.writes.lock:
             if previous := self._lease:
                 previous.cancel_renewal()
+                self._report_loss(previous)
                 self._lost[self._holder] = Lease(previous.revision, 0, previous.process)
             self._lease, self._holder = lease, _caller()
             self._lost.pop(self._holder, None)
@@ -102,27 +111,46 @@ class LockOperations:
         return lease
 
     @operation
+    def holder(self, *, timeout: Duration | None = None) -> Op[str | None]:
+        """Returns the name of the current holder, or None if the lock is free."""
+        response = yield from self._keys._read(self._key, "linearizable", self._core.deadline(timeout))
+        if response.status == 404:
+            return None
+        # Other clients may store the name as plain text.
+        text = check(response).body.decode(errors="replace")
+        try:
+            return str(json.loads(text)) if text.startswith('"') else text
+        except ValueError:
+            return text
+
+    @operation
     def acquire(self, blocking: bool = True, timeout: Duration | None = None) -> Op[bool]:
-        """Waits until the lock is free, for at most `timeout` if that is given. Returns whether it was acquired."""
+        """Waits in line for the lock, for at most `timeout` if that is given. Returns whether it was acquired."""
         if not blocking or timeout == 0:
             give_up_at = 0.0
         else:
             give_up_at = math.inf if timeout is None else self._core.deadline(timeout)
-        while not (yield from self._attempt(give_up_at)):
+        return self._acquire(give_up_at)
+
+    def _acquire(self, give_up_at: float) -> Op[bool]:
+        while not (acquired := (yield from self._attempt(give_up_at))):
             if monotonic() >= give_up_at:
                 return False
-            yield from self._await_change(give_up_at)
+            if acquired is None:
+                yield from self._await_change(give_up_at)
         return True
 
-    def _attempt(self, give_up_at: float) -> Op[bool]:
+    def _attempt(self, give_up_at: float) -> Op[bool | None]:
+        """Returns whether the lock was acquired, or None if it is taken and the request did not wait."""
         began, idempotency_key, pid = monotonic(), self._core.idempotency_key(), os.getpid()
         lease = None
         try:
-            response = yield from self._create(idempotency_key, self._deadline(give_up_at))
+            waited = (yield from self._wait_in_line(idempotency_key, give_up_at)) if give_up_at else None
+            response = waited or (yield from self._create(idempotency_key, self._deadline(give_up_at)))
             if response.status == 412:
-                return False
+                return False if waited else None
             lease = Lease(revision_of(response), began + self._ttl, self._core.process)
-            # After a slow attempt, little of the lease may be certain.
+            # After a long wait, little of the lease may be certain.
             while lease.valid_until and monotonic() > lease.valid_until - self._ttl / 2:
                 yield from self._renew(lease, self._deadline(give_up_at))
             if not lease.valid_until:
@@ -135,15 +163,31 @@ class LockOperations:
             if pid != os.getpid():
                 raise
             if lease:
-                lease.valid_until = 0
+                lease.has_ended, lease.valid_until = True, 0
                 self._clean_up(self._delete(lease.revision))
             elif not isinstance(error, (RefusedError, UnavailableError)):
                 self._clean_up(self._withdraw(idempotency_key))
             raise
 
+    def _value(self) -> bytes:
+        return dumps(f"{socket.gethostname()}:{os.getpid()}" if self._name is None else self._name).encode()
+
+    def _wait_in_line(self, idempotency_key: str, give_up_at: float) -> Op[Response | None]:
+        """Returns None if the nodes or the map's mode do not support waiting writes.
+
+        The request bypasses the write window and the lanes, where it could block the holder's renewal or release.
+        """
+        core, version = self._core, self._core.writes.version
+        response = yield from core.call(
+            "PUT", self._path, ttl_parameters(self._ttl), self._deadline(give_up_at), None,
+            f"Content-Type: {TEXT_TYPE}\r\nIf-None-Match: *\r\n{idempotency_key}", self._value(),
+            waits_until=min(give_up_at, monotonic() + MAX_WAIT))
+        if response.status < 300 and response.tag:
+            core.writes.record(self._keys.name, self._key, response.tag, version)
+        return None if response.status == 400 or response.needs_upgrade else response
+
     def _create(self, idempotency_key: str, deadline: float) -> Op[Response]:
-        holder = dumps(f"{socket.gethostname()}:{os.getpid()}").encode()
-        return self._keys._write("PUT", self._key, ttl_parameters(self._ttl), deadline, None, "absent", holder,
+        return self._keys._write("PUT", self._key, ttl_parameters(self._ttl), deadline, None, "absent", self._value(),
                                  f"Content-Type: {TEXT_TYPE}\r\n", idempotency_key)
 
     def _delete(self, revision: Revision) -> Op[Response]:
@@ -191,20 +235,44 @@ class LockOperations:
     def _keep(self, lease: Lease) -> Op[None]:
         while lease.valid_until:
             yield Sleep(max(0, lease.valid_until - self._ttl * 2 / 3 - monotonic()))
+            # A reported loss is final. Without a report, a late renewal can still show that the lock was never lost.
+            lost_at = lease.valid_until if self._on_lost else math.inf
+            if not lease.valid_until or monotonic() >= lost_at:
+                break
             try:
-                if lease.valid_until:
-                    yield from self._renew(lease, monotonic() + self._ttl / 2)
+                yield from self._renew(lease, min(lost_at, monotonic() + self._ttl / 2))
             except ClosedError:
                 return
             except KVError as error:
                 logger.warning("Could not renew the lock %r: %s", self._key, error)
-                yield Sleep(self._ttl / 20)
+                yield Sleep(max(0, min(self._ttl / 20, lost_at - monotonic())))
+        self._report_loss(lease)
+
+    def _report_loss(self, lease: Lease) -> None:
+        def report(on_lost: Callable[[], object]) -> Op[None]:
+            yield Invoke(lambda _: on_lost(), None)
+
+        with self._core.writes.lock:
+            has_ended, lease.has_ended = lease.has_ended, True
+        if self._on_lost and not has_ended and lease.process is self._core.process:
+            # It runs apart from the renewal, which `release` cancels.
+            self._runtime.spawn(report(self._on_lost))
 
     @operation
     def release(self) -> Op[None]:
         """Releases the lock. Raises `LockLostError` if it was lost in the meantime."""
+        return self._release()
+
+    def _abandon(self) -> None:
+        """Releases the lock for an operation that is cancelled, and can no longer perform effects."""
+        if (lease := self._lease) and lease.process is self._core.process:
+            lease.cancel_renewal()
+            self._clean_up(self._delete(lease.revision))
+
+    def _release(self) -> Op[None]:
         with self._core.writes.lock:
             lease = self._held()
+            lease.has_ended = True
             if not self._lost.pop(_caller(), None):
                 self._lease = self._holder = None
         pid = os.getpid()

@@ -36,7 +36,7 @@ class Message(Generic[V]):
         return decode(self._codec, self._data, self.position)
 
 
-def _parse_page(text: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
+def parse_page(text: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
     """Returns the page without its messages, and those as `scan_object` does."""
     start = index = text.index('"messages":[') + len('"messages":[')
     messages = []
@@ -60,6 +60,9 @@ class LogOperations(Generic[V]):
     @operation
     def append(self, value: V, *, concern: Concern | None = None, timeout: Duration | None = None) -> Op[int]:
         """Appends a message and returns its position."""
+        return self._append(value, concern, timeout)
+
+    def _append(self, value: V, concern: Concern | None, timeout: Duration | None) -> Op[int]:
         core, body = self._core, self._codec.encode(value)
         headers = f"Content-Type: {content_type(self._codec, body)}\r\n" + core.idempotency_key()
         deadline = core.deadline(timeout)
@@ -98,7 +101,7 @@ class LogOperations(Generic[V]):
             else:
                 response = yield from core.call("GET", self._path, query, core.deadline(None), "list",
                                                 has_timeout=False, wait=2, expected=_is_page)
-            page, messages = _parse_page(check(response).body.decode())
+            page, messages = parse_page(check(response).body.decode())
             has_gap = has_gap or page.get("reset", False) or expected is not None and page["first"] > expected
             for message in messages:
                 yield Emit(Message(message["position"], has_gap, scanned_bytes(message), self._codec))

@@ -61,6 +61,9 @@ class Settings:
     evict: bool | None = None
     quota: int = 0
     sync: bool = False
+    lease: bool = False
+    read: ReadLevel = "local"
+    cache_control: str | None = None
 
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
