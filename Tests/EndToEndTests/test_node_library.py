@@ -16,7 +16,7 @@ from node import Node, free_port, own_cluster, until
 from python_client import background
 from quick_start import assert_prints, blocks
 
-FILES = ["keys", "ranges", "faults", "streams", "sessions"]
+FILES = ["keys", "ranges", "faults", "streams", "sessions", "queues", "locks"]
 NODE_PATH = os.pathsep.join(filter(None, [os.environ.get("NODE_PATH"), "/usr/share/nodejs"]))
 
 
@@ -61,9 +61,9 @@ def test_the_examples_of_the_manual_print_what_they_say(lone, tmp_path):
     build_node_library()
     (tmp_path / "node_modules").mkdir()
     (tmp_path / "node_modules/kvd-client").symlink_to(NODE_LIBRARY)
-    first, streams, handlers, _ = blocks("docs/node.md", "js")
+    first, streams, queues, handlers, _ = blocks("docs/node.md", "js")
     program = (first.replace("{ connect }", "{ connect, RefusedError }").replace("await kv.close();", "")
-               + streams + "while (!live.isStale) await users.get('42');" + handlers)
+               + streams + "while (!live.isStale) await users.get('42');" + queues + handlers)
     assert_prints(program, "node", tmp_path / "app.mjs", lone)
 
 

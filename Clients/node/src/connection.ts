@@ -16,7 +16,9 @@ const MAGIC = "kvd1";
 const MIN_VERSION = 3;
 const SYNC_VERSION = 4;
 const DELETION_VERSION = 5;
-const VERSION = DELETION_VERSION;
+/** The first version with consumer groups and waiting writes. */
+const QUEUE_VERSION = 5;
+const VERSION = QUEUE_VERSION;
 /** Pages of changes are the longest frames, at about 16 MiB. */
 const MAX_FRAME = 64 << 20;
 /** Large values are written in chunks of this size, so that their progress shows. */
@@ -131,6 +133,9 @@ export class Connection {
     }
     if (this.version < DELETION_VERSION && operation.code === Code.deleteKeys) {
       return new RefusedError(405, "Deleting a prefix or a map requires kvd 0.5.0 or later on all nodes.");
+    }
+    if (this.version < QUEUE_VERSION && operation.code >= Code.takeMessages) {
+      return new RefusedError(405, "Queues require kvd 0.5.0 or later on all nodes.");
     }
     return sizeBound(operation) <= this.safeSize ? undefined : this.checkExactly(operation);
   }

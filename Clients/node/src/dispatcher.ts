@@ -2,7 +2,7 @@ import { performance } from "node:perf_hooks";
 import { Connection, ConnectionListener, ConnectionSettings, TICK, Welcome } from "./connection";
 import { describe, KVError, refusal, RefusedError, UnavailableError, UnknownOutcomeError } from "./errors";
 import type { Nodes } from "./nodes";
-import { Code, LINEARIZABLE, Operation, Traffic } from "./operation";
+import { Code, encodeRange, LINEARIZABLE, Operation, Traffic } from "./operation";
 import type { CallOptions } from "./options";
 import type { Reply } from "./reply";
 import { clearTimeout, setImmediate, setTimeout } from "./timers";
@@ -21,6 +21,8 @@ export const POLL = 5000;
 const SEND_GRACE = 500;
 /** The minimum interval between voluntary moves to another node, in milliseconds. */
 const MOVE_INTERVAL = 1000;
+/** Is added to a worker's status that would otherwise be taken for a node's. */
+const HANDLER_OFFSET = 1000;
 
 /** Turns a reply into a result. It gets successes, 304 and 404. */
 export type Decoder<T> = (reply: Reply, operation: Operation) => T;
@@ -67,6 +69,9 @@ export function checkTimeout(timeout: number): number {
 
 const NO_OPTIONS: DispatchOptions = {};
 const hasAny = ({ size }: Set<Operation>): boolean => size > 0;
+/** A lock does not retry until all nodes are upgraded, since it can poll instead. */
+const cannotWait = ({ code, conditions }: Operation, reply: Reply): boolean =>
+  code === Code.put && conditions?.waitsUntil !== undefined && reply.text().includes("requires version");
 
 /** Coalesces operations into frames, and handles retries, failover, deadlines and cancellation. */
 export class Dispatcher implements ConnectionListener {
@@ -139,7 +144,8 @@ export class Dispatcher implements ConnectionListener {
       this.onIdle = resolve;
       for (const call of this.calls) {
         const [first] = call.operations;
-        if (first.traffic === Traffic.poll) this.fail(first, new UnavailableError("The client was closed."));
+        // What a waiting write may have been granted expires by itself.
+        if (first.traffic === Traffic.poll) this.abort(call, new UnavailableError("The client was closed."));
       }
       if (this.calls.size === 0) resolve();
     }).then(() => {
@@ -257,6 +263,7 @@ export class Dispatcher implements ConnectionListener {
     const { status } = reply;
     const call = operation.call!;
     this.connectFailures = 0;
+    if (status === 503 && cannotWait(operation, reply)) return this.fail(operation, refusal(400, reply.text()));
     // A missing worker or an unmet write concern is the same on every node.
     const isStuck = (status === 503 || status === 504) && operation.code !== Code.send;
     if (reply.isCutOff || (isStuck && !operation.conditions?.concern)) this.leave(connection);
@@ -280,7 +287,9 @@ export class Dispatcher implements ConnectionListener {
 
   private onFailure(operation: Operation, reply: Reply): void {
     const { status } = reply;
-    if (status === 429 || status === 503 || status === 504) {
+    if (status >= HANDLER_OFFSET) {
+      this.finish(operation, undefined, refusal(status - HANDLER_OFFSET, reply.text()));
+    } else if (status === 429 || status === 503 || status === 504) {
       if (status === 504 && operation.isWrite) operation.mayBeApplied = true;
       operation.call!.reason = reply.text();
       setTimeout(() => this.enqueue(operation), backOff(operation.attempts++)).unref();
@@ -362,6 +371,8 @@ export class Dispatcher implements ConnectionListener {
       const remaining = Math.floor(operation.call!.deadline - SEND_GRACE - performance.now());
       if (remaining < 1) return this.timeOut(operation.call!);
       operation.with({ wait: Math.min(remaining, 86_400_000) });
+    } else if (conditions?.waitsUntil !== undefined) {
+      conditions.range = encodeRange(Math.max(1, Math.ceil(conditions.waitsUntil - performance.now())), 0);
     }
     connection.add(operation);
   }

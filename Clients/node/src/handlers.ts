@@ -56,7 +56,7 @@ interface Job {
   isDeletion: boolean;
 }
 
-/** The error statuses that a worker may use. */
+/** The error statuses that nodes of every version accept from a worker. */
 const STATUSES = [400, 401, 403, 404, 406, 409, 410, 412, 413, 415, 422, 428, 500, 501, 502];
 /** The status that gives a job back, for another worker. */
 const RETURNED = 0;
@@ -86,7 +86,7 @@ function encodeResult(status: number, reply: Operation, change?: Operation | "de
 }
 
 function encodeFailure(error: unknown): Buffer {
-  const isRefusal = error instanceof RefusedError && STATUSES.includes(error.status);
+  const isRefusal = error instanceof RefusedError && error.status >= 400 && error.status < 600;
   const message = isRefusal ? error.message : `The handler failed: ${describe(error)}`;
   // The cut may split a surrogate pair, which the round trip through UTF-8 replaces.
   const reason = Buffer.from(message.slice(0, 1000)).toString();
@@ -106,8 +106,16 @@ async function finish<T>(map: KVMap<T>, { ticket }: Job, result: Buffer): Promis
   // No other worker would do better with a result that is too large or invalid. After any other failure, the node
   // dispatches the job again.
   const isFinal = (error: unknown): boolean => error instanceof RefusedError && [400, 413].includes(error.status);
+  const replacement = (error: unknown): Buffer => {
+    const status = result.readUInt16LE();
+    if (status < 400 || STATUSES.includes(status)) return encodeFailure(error);
+    // The node does not know the handler's status.
+    const copy = Buffer.from(result);
+    copy.writeUInt16LE(500);
+    return copy;
+  };
   await submit(result)
-    .catch((error) => isFinal(error) && submit(encodeFailure(error)))
+    .catch((error) => isFinal(error) && submit(replacement(error)))
     .catch(() => undefined);
 }
 

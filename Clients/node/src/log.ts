@@ -5,6 +5,7 @@ import {
 } from "./operation";
 import type { CallOptions, IterationOptions, WriteOptions } from "./options";
 import { body, decodeOrSkip, found, poll, SKIPPED } from "./polling";
+import { Queue } from "./queue";
 import { readRecords, readU64 } from "./reply";
 import { interruptible } from "./signals";
 
@@ -59,6 +60,11 @@ export class KVLog<T> {
       return this.operation(Code.appendMessage).withValue(this.codec, message).withOptions(options);
     };
     return this.dispatcher.call(make, (reply) => readU64(body(reply), 0), options);
+  }
+
+  /** Returns the queue of a consumer group. Call its `create` before the first `take`. */
+  queue(group: string): Queue<T> {
+    return new Queue(this.dispatcher, this, group);
   }
 
   /** Yields the messages, and waits for more. It resumes after failures, and ends when the client is closed. */

@@ -1,18 +1,19 @@
 import { BatchResult, BatchStep, executeBatch, incrementOperation, sumOf } from "./batch";
 import { bytes, Codec, decode, json, text } from "./codecs";
+import { ComputeOptions, getOrCompute, LOCK_SUFFIX } from "./compute";
 import { deleteKeys } from "./deletion";
 import type { Decoder, Dispatcher, Results } from "./dispatcher";
 import { PartialError } from "./errors";
 import { CheckedWrite, HandleOptions, Handler, send, SendOptions, serveChecks, serveRequests } from "./handlers";
 import { countKeys, Item, listItems, listRecords, ListOptions, RangeOptions } from "./listing";
-import { acquire, Lock, LockOptions } from "./lock";
+import { acquire, Lock, LockOptions, readHolder } from "./lock";
 import { CALL_OPTIONS, checkInteger, checkOptions, checkText, Code, EMPTY, encodeBounds, Operation } from "./operation";
 import type {
-  CallOptions, ConditionalOptions, IncrementOptions, ReadOptions, Revision, SetOptions, WriteOptions,
+  CallOptions, ConditionalOptions, IncrementOptions, ReadLevel, ReadOptions, Revision, SetOptions, WriteOptions,
 } from "./options";
 import { found } from "./polling";
 import { Replica, ReplicaOptions } from "./replica";
-import type { Reply } from "./reply";
+import { parseDuration, Reply } from "./reply";
 import { interruptible } from "./signals";
 import { Change, changes, ChangeOptions } from "./watch";
 
@@ -49,9 +50,14 @@ export interface MapSettings {
   quota?: number;
   /** Whether every write waits for the disk, as with the concern `"synced"`. */
   sync?: boolean;
+  /** Whether keys outlive an outage during which nobody could renew them. */
+  lease?: boolean;
+  /** The lowest level of its reads. */
+  read?: ReadLevel;
+  /** The `Cache-Control` with which HTTP clients get its values. */
+  cacheControl?: string;
 }
 
-const MILLISECONDS: Record<string, number> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
 const RETURN_VALUE = encodeBounds(2);
 
 const revisionOf = (reply: Reply): Revision => found(reply).revision;
@@ -219,9 +225,22 @@ export class KVMap<T> {
     return Replica.load(this, options);
   }
 
-  /** Acquires the lock with this key, and renews it until it is released. */
+  /** Waits in line for the lock with this key, and renews it until it is released. */
   lock(key: string, options: LockOptions = {}): Promise<Lock> {
     return acquire(new KVMap(this.dispatcher, this.name, text), key, options);
+  }
+
+  /** Returns the name of a lock's holder, or undefined if the lock is free. */
+  lockHolder(key: string, options?: CallOptions): Promise<string | undefined> {
+    return readHolder(new KVMap(this.dispatcher, this.name, text), key, options);
+  }
+
+  /**
+   * Returns the value. If it is missing, one caller stores the result of `compute` while the others wait. If that
+   * caller fails, the next one takes over.
+   */
+  getOrCompute(key: string, compute: () => T | Promise<T>, options: ComputeOptions = {}): Promise<T> {
+    return getOrCompute(this, new KVMap(this.dispatcher, this.name + LOCK_SUFFIX, text), key, compute, options);
   }
 
   /** Serves requests of one type. Resolves when the signal is aborted or the client is closed. */
@@ -246,7 +265,7 @@ export class KVMap<T> {
   /** Replaces all settings of the map. Omitted settings get their defaults, but an atomic map or cache stays one. */
   configure(settings: Partial<MapSettings>, options?: CallOptions): Promise<MapSettings> {
     const ttl = settings.ttl ? `${settings.ttl}ms` : undefined;
-    return this.sendSettings({ ...settings, ttl }, options);
+    return this.sendSettings({ ...toFields(settings), ttl }, options);
   }
 
   /** Changes the given settings, and keeps the others. `null` restores a default. Requires nodes of version 0.5.0. */
@@ -254,7 +273,7 @@ export class KVMap<T> {
     changes: { [Name in keyof MapSettings]?: MapSettings[Name] | null }, options?: CallOptions,
   ): Promise<MapSettings> {
     const ttl = typeof changes.ttl === "number" ? `${changes.ttl}ms` : changes.ttl;
-    return this.sendSettings({ patch: { ...changes, ttl } }, options);
+    return this.sendSettings({ patch: { ...toFields(changes), ttl } }, options);
   }
 
   private sendSettings(body: object, options: CallOptions | undefined): Promise<MapSettings> {
@@ -300,7 +319,12 @@ function complete<T>(operations: Operation[], { values, errors }: Results<T>): T
   return values;
 }
 
+function toFields({ cacheControl, ...others }: { cacheControl?: string | null }): object {
+  return { "cache-control": cacheControl, ...others };
+}
+
 function toSettings(reply: Reply): MapSettings {
-  const { settings } = JSON.parse(found(reply).text());
-  return { ...settings, ttl: parseInt(settings.ttl) * MILLISECONDS[settings.ttl.replace(/\d+/, "")] };
+  const { "cache-control": cacheControl, ...settings } = JSON.parse(found(reply).text()).settings;
+  if (cacheControl !== undefined) settings.cacheControl = cacheControl;
+  return { ...settings, ttl: parseDuration(settings.ttl) };
 }

@@ -13,6 +13,7 @@ export const enum Code {
   appendMessage = 13, readMessages, configureLog, readChanges, batch, list, touch, ring,
   send = 23, takeJob, finishJob,
   settings = 29, configure, deleteKeys,
+  takeMessages, updateMessages, readGroups, setGroup,
 }
 
 /** Long polls and requests for workers may wait for long, so they have limits of their own. */
@@ -23,6 +24,7 @@ const enum Flag {
   listing = 0x80, range = 0x100, bounds = 0x200,
 }
 
+/** A bit for each write with a code below 32. */
 const WRITES = [
   Code.put, Code.delete, Code.increment, Code.append, Code.setAt, Code.deleteAt, Code.merge, Code.patch,
   Code.appendMessage, Code.configureLog, Code.batch, Code.touch, Code.send, Code.finishJob, Code.configure,
@@ -63,6 +65,8 @@ export interface Conditions {
   read?: number;
   /** Milliseconds for which the node may delay its reply. */
   wait?: number;
+  /** Until when a write waits for a lock or a job, by `performance.now()`. */
+  waitsUntil?: number;
   listing?: Buffer;
   range?: Buffer;
   bounds?: Buffer;
@@ -97,7 +101,7 @@ export class Operation {
   }
 
   get isWrite(): boolean {
-    return ((WRITES >> this.code) & 1) === 1;
+    return this.code < Code.takeMessages ? ((WRITES >> this.code) & 1) === 1 : this.code !== Code.readGroups;
   }
 
   /** Whether it concerns one key of a map. */
@@ -107,14 +111,20 @@ export class Operation {
 
   get traffic(): Traffic {
     if (this.code === Code.send) return Traffic.send;
-    return this.conditions?.wait === undefined ? Traffic.ordinary : Traffic.poll;
+    return (this.conditions?.wait ?? this.conditions?.waitsUntil) === undefined ? Traffic.ordinary : Traffic.poll;
   }
 
-  /** Makes retries safe. Touches, settings and deletions of ranges need no key, since they can be repeated. */
+  /** Makes retries safe. Touches, settings, range deletions and acknowledgements can be repeated without a key. */
   assignIdempotencyKey(): void {
     const { code } = this;
     if (!this.isWrite || code === Code.touch || code === Code.configure || code === Code.deleteKeys) return;
-    this.sequence = ++lastSequence;
+    if (this.sequence === 0 && code !== Code.updateMessages) this.sequence = ++lastSequence;
+  }
+
+  /** Operations with the same number from `nextSequence` count as attempts of one write. */
+  withSequence(sequence: number): this {
+    this.sequence = sequence;
+    return this;
   }
 
   with(conditions: Conditions): this {
@@ -163,6 +173,11 @@ export class Operation {
     }
     return this;
   }
+}
+
+/** Returns the number for a new idempotency key. */
+export function nextSequence(): number {
+  return ++lastSequence;
 }
 
 /** A revision as numbers. */

@@ -1,6 +1,7 @@
 // Helpers for operations that are repeated until their caller stops them.
 
 import { setMaxListeners } from "node:events";
+import { performance } from "node:perf_hooks";
 import { Codec, decode } from "./codecs";
 import { Dispatcher, DispatchOptions } from "./dispatcher";
 import { DecodeError, refusal, UnavailableError } from "./errors";
@@ -41,6 +42,12 @@ export async function poll(
     if (!dispatcher.isClosed) await pause(100, options);
     return error;
   }
+}
+
+/** Returns when a wait that starts now ends. It may be `Infinity`. */
+export function endOfWait(wait: number): number {
+  if (typeof wait === "number" && wait >= 0) return performance.now() + wait;
+  throw new RangeError(`wait must be a number of milliseconds, but is ${wait}.`);
 }
 
 /** Resolves after a time, or as soon as the signal is aborted. */

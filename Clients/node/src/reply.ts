@@ -146,3 +146,10 @@ export function readRecords(page: Buffer, at: number, count: number): StoredReco
 export function readU64(page: Buffer, at: number): number {
   return Number(page.readBigUInt64LE(at));
 }
+
+const MILLISECONDS: Record<string, number> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
+
+/** Converts a duration such as "30s" to milliseconds. */
+export function parseDuration(duration: string): number {
+  return parseInt(duration) * MILLISECONDS[duration.replace(/\d+/, "")];
+}

@@ -28,6 +28,8 @@ export class WriteWindow {
   /** Returns false if the operation has to wait. It then appears in `ready` later. */
   admit(operation: Operation): boolean {
     if (operation.lane !== NO_LANE) return true;
+    // With slots, waiting writes could block the release or the append that they wait for.
+    if (operation.conditions?.waitsUntil !== undefined) return true;
     if (this.backlogs.size === 0) {
       if (operation.sequence === 0) return true;
       if (this.unsorted < MAX_UNSORTED) {

@@ -301,3 +301,10 @@ test("texts that are read together are current, and decoded as UTF-8 at every of
     assert.deepEqual(await map.getMany(keys), values);
   }
 });
+
+test("the settings for leases and reads are stored", async (t) => {
+  const map = await newMap(t);
+  const [defaults, changes] = [await map.settings(), { lease: true, read: "committed", cacheControl: "max-age=60" }];
+  assert.deepEqual(await map.configure(changes), { ...defaults, ...changes });
+  assert.deepEqual(await map.updateSettings({ read: null, cacheControl: null }), { ...defaults, lease: true });
+});

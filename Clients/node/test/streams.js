@@ -217,3 +217,15 @@ test("loops, replicas and workers share one listener of a signal", async (t) => 
   await Promise.all([kv.close(), worker, ...loops]);
   await until(() => getEventListeners(signal, "abort").length === 0);
 });
+
+test("the status of a worker arrives without a retry", async (t) => {
+  const map = await newMap(t);
+  const [calls, statuses] = [[], [405, 408, 429, 503, 504]];
+  void map.handle("t", ({ body }) => {
+    calls.push(body);
+    throw new kvd.RefusedError(body, "no");
+  });
+  for (const status of statuses) await assert.rejects(map.send("k", "t", status), { status, message: "no" });
+  assert.deepEqual(calls, statuses);
+  await assert.rejects(map.send("k", "t", 599), { status: 500, message: "no" });
+});

@@ -1,0 +1,53 @@
+/* eslint-env node */
+"use strict";
+
+const assert = require("node:assert/strict");
+const { test } = require("node:test");
+const { kvd, newMap, times } = require("./support");
+
+test("hundreds of waiters are served in order, and aborted ones leave", async (t) => {
+  const map = await newMap(t);
+  const [first, controller, order] = [await map.lock("door"), new AbortController(), []];
+  const aborted = times(20, () =>
+    assert.rejects(map.lock("door", { ttl: 600000, signal: controller.signal }), { name: "AbortError" }));
+  const names = times(300, async (index) => {
+    const lock = await map.lock("door", { holder: `${index}`, wait: 15000 });
+    order.push(await map.lockHolder("door"));
+    await lock.release();
+    return `${index}`;
+  });
+  await assert.rejects(map.lock("door", { wait: 20 }), kvd.ConditionFailedError);
+  controller.abort();
+  await aborted;
+  const [, last] = await Promise.all([first.release(), map.lock("door")]);
+  assert.equal(order.length, 300);
+  await last.release();
+  assert.deepEqual(order, await names);
+  assert.equal(await map.lockHolder("door"), undefined);
+});
+
+test("a lock polls where writes cannot wait", async (t) => {
+  const map = await newMap(t);
+  await map.configure({ mode: "checked" });
+  void map.check(() => undefined);
+  const first = await map.lock("door");
+  const second = map.lock("door");
+  await assert.rejects(map.lock("door", { wait: 50 }), kvd.ConditionFailedError);
+  await first.release();
+  assert.ok((await second).token > first.token);
+});
+
+test("one caller computes, and another takes over if it fails", async (t) => {
+  const map = await newMap(t);
+  let calls = 0;
+  const compute = async () => {
+    await assert.rejects(map.getOrCompute("k", compute, { wait: 10 }), kvd.UnavailableError);
+    if (++calls === 1) throw new Error("failed");
+    return null;
+  };
+  const results = await times(16, () => map.getOrCompute("k", compute, { ttl: 60000 }).catch(({ message }) => message));
+  assert.deepEqual([calls, results.filter((result) => result !== null)], [2, ["failed"]]);
+  assert.ok((await map.entry("k")).expires);
+  assert.equal(await map.getOrCompute("raced", () => map.set("raced", "new").then(() => "old")), "old");
+  assert.equal(await map.get("raced"), "new");
+});
