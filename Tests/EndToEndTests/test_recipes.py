@@ -2,6 +2,7 @@
 
 import os
 import re
+import threading
 import types
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
@@ -15,6 +16,7 @@ from python_client import address, background
 
 PAGE = ROOT / "docs/recipes.md"
 PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(), re.DOTALL | re.MULTILINE)
+CLIENTS = 32
 
 
 class Machines:
@@ -24,10 +26,14 @@ class Machines:
         self.cluster = own_cluster()
         with ThreadPoolExecutor(3) as pool:
             self.nodes = list(pool.map(lambda _: self.start(), range(3)))
-        self.programs = types.ModuleType("recipes")
-        with mock.patch.dict(os.environ, KVD_NODES=",".join(map(address, self.nodes))):
-            exec(compile("".join(PROGRAMS), str(PAGE), "exec"), self.programs.__dict__)
+        self.programs = self.load(PROGRAMS)
         self.kv = self.programs.kv
+
+    def load(self, programs):
+        module = types.ModuleType("recipes")
+        with mock.patch.dict(os.environ, KVD_NODES=",".join(map(address, self.nodes))):
+            exec(compile("".join(programs), str(PAGE), "exec"), module.__dict__)
+        return module
 
     def start(self, *arguments):
         node = Node("--cluster", self.cluster, "--expect", "3", *arguments, memory="64MiB", limits={"evictAfter": 1000})
@@ -73,9 +79,39 @@ def programs(machines):
     return machines.programs
 
 
+@pytest.fixture(scope="module")
+def crowd(machines):
+    """The programs for many processes, each with its own client."""
+    crowd = [machines.load(text for text in PROGRAMS if ".replica(" not in text) for _ in range(CLIENTS)]
+    yield crowd
+    for programs in crowd:
+        programs.kv.close()
+
+
+def repeat_through_failure(machines, crowd, act):
+    """Returns the results of `act(programs)`, which all clients repeat before, during and after the loss of a node."""
+    results, stop = [], threading.Event()
+
+    def repeat(programs):
+        while not stop.is_set():
+            results.append(act(programs))
+
+    clients = [background(repeat, programs) for programs in crowd]
+    try:
+        until(lambda: len(results) >= CLIENTS, "the clients have started", 30)
+        machines.replace_one()
+        wanted = len(results) + 4 * CLIENTS
+        until(lambda: len(results) >= wanted, "the clients continue", 60)
+    finally:
+        stop.set()
+        for client in clients:
+            client.result(60)
+    return results
+
+
 def test_each_program_is_short():
     _, *programs = ([line for line in text.splitlines() if line] for text in PROGRAMS)
-    assert len(programs) == 8 and max(map(len, programs)) <= 12
+    assert len(programs) == 11 and max(map(len, programs)) <= 12
 
 
 def test_sessions_live_while_they_are_used(machines, programs):
@@ -86,14 +122,27 @@ def test_sessions_live_while_they_are_used(machines, programs):
     assert 1700 < programs.sessions.entry(tokens[0]).ttl <= 1800
 
 
-def test_a_user_gets_as_many_requests_as_the_limit_says(machines, programs):
-    answers = machines.while_one_is_replaced(lambda turn: programs.is_allowed("ada"))
-    answers += [programs.is_allowed("ada") for _ in range(101)]
-    assert answers == [True] * 100 + [False] * (len(answers) - 100)
-    assert programs.is_allowed("bob")
+def test_logging_out_ends_all_sessions_of_one_user(machines, programs, crowd):
+    others = {user: programs.open_session(user) for user in ("1.", "1/a", "100")}
+
+    def log_in_and_out(own):
+        user = str(crowd.index(own))
+        tokens = [own.open_session(user), programs.open_session(user)]
+        lasts(0.2)
+        own.log_out_everywhere(user)
+        return tuple(map(programs.session_user, tokens))
+
+    assert set(repeat_through_failure(machines, crowd, log_in_and_out)) == {(None, None)}
+    assert list(map(programs.session_user, others.values())) == list(others)
 
 
-def test_a_lock_has_one_holder_and_its_tokens_grow(machines, programs):
+def test_a_user_gets_as_many_requests_as_the_limit_says(machines, programs, crowd):
+    waits = repeat_through_failure(machines, crowd, lambda own: lasts(0.1) or own.retry_after("ada"))
+    assert waits.count(0) == 100 and programs.retry_after("bob") == 0
+    assert all(3400 < own.retry_after("ada") <= 3601 for own in crowd)
+
+
+def test_a_lock_has_one_holder_and_serves_all_clients(machines, crowd):
     tokens = []
 
     def work(token):
@@ -101,32 +150,67 @@ def test_a_lock_has_one_holder_and_its_tokens_grow(machines, programs):
         lasts(0.005)
         assert tokens[-1] == token, "nobody else got the lock"
 
-    def take_and_give(turn):
-        with ThreadPoolExecutor(3) as pool:
-            list(pool.map(lambda _: programs.run_exclusively("door", work), range(3)))
-
-    machines.while_one_is_replaced(take_and_give)
+    holders = repeat_through_failure(machines, crowd, lambda own: own.run_exclusively("door", work) or own)
     assert tokens == sorted(set(tokens))
+    assert min(map(holders.count, crowd)) >= 2
 
 
-def test_each_job_is_done_once(machines, programs):
-    jobs = {f"job {number}" for number in range(60)}
-    for job in jobs:
-        programs.add_job(job)
-    done = []
+def test_there_is_one_leader_and_everybody_knows_its_name(machines, programs, crowd):
+    terms = []
 
-    def work(worker):
-        while taken := programs.take_job(f"worker {worker}"):
-            name, job = taken
-            done.append(job)
-            programs.finish_job(name)
+    def campaign(own):
+        name = str(crowd.index(own))
+        own.campaign(name, lambda token, lost: terms.append((token, programs.leader() == name, lost.wait(0.005))))
 
-    with ThreadPoolExecutor(3) as pool:
-        workers = [pool.submit(work, worker) for worker in range(3)]
-        machines.while_one_is_replaced(lambda turn: lasts(0.01))
-        for worker in workers:
-            worker.result(60)
-    assert sorted(done) == sorted(jobs)
+    repeat_through_failure(machines, crowd, campaign)
+    assert terms == sorted({(token, True, False) for token, _, _ in terms}) and programs.leader() is None
+
+
+@pytest.mark.extended
+def test_a_deposed_leader_steps_down(programs):
+    campaign = background(programs.campaign, "ada", lambda token, lost: lost.wait(60))
+    until(lambda: programs.leader() == "ada", "ada leads")
+    programs.kv.map("locks").delete("leader")
+    assert campaign.exception(20) is None
+
+
+@pytest.mark.extended
+def test_the_registry_keeps_live_instances_and_drops_dead_ones(machines, programs, crowd):
+    stop, live = threading.Event(), {f"web-{number}:80" for number in range(CLIENTS)}
+    threads = [background(own.register, "web", name, stop) for own, name in zip(crowd, live)]
+
+    def others():
+        assert (listed := set(programs.instances("web"))) >= live
+        return listed - live
+
+    try:
+        until(lambda: set(programs.instances("web")) == live, "all are registered")
+        programs.services.set("web/dead:80", "dead:80")
+        until(others, "one more is registered")
+        machines.while_one_is_replaced(lambda turn: lasts(0.1) or others())
+        until(lambda: not others(), "the dead instance expires", 40, every=0.2)
+    finally:
+        stop.set()
+    for thread in threads:
+        thread.result(20)
+    until(lambda: not programs.instances("web"), "all have left", 5)
+
+
+def test_each_job_of_a_backlog_is_done_once_and_oldest_first(machines, programs, crowd):
+    for number in range(1000):
+        programs.add_job(number)
+
+    def work(own):
+        job, value = own.take_job("worker")
+        lasts(0.05)
+        own.add_job(value)
+        own.finish_job(job)
+        return job.position, job.attempt
+
+    done = repeat_through_failure(machines, crowd, work)
+    assert sorted(done) == [(index + 1, 1) for index in range(len(done))]
+    status = programs.jobs.status()
+    assert (status.backlog, status.taken, status.dead) == (1000, 0, 0)
 
 
 def test_each_order_is_served_once(machines, programs):
