@@ -200,6 +200,10 @@ struct Worker<Value: Codable & Sendable>: Sendable {
       // No other worker would do better.
       let sentence = "The handler's change is too large. \(reason)"
       try? await send(ClientJob.answer(status: 413, reply: (Array(sentence.utf8), 0)), for: job)
+    } catch KVError.refused(400, let reason) {
+      // Nodes before 0.5.0 permit fewer statuses.
+      let message: String = "The handler failed: its result was refused. \(reason)"
+      try? await send(ClientJob.answer(status: 500, reply: (Array(message.utf8), 0)), for: job)
     } catch {}
   }
 

@@ -30,6 +30,12 @@ public struct KVMapSettings: Hashable, Sendable {
   public var quota: Int?
   /// Whether every write waits for the disk, as with ``KVConcern/synced``. Not for caches. Requires version 0.4.0.
   public var sync = false
+  /// Whether keys outlive an outage in which nobody could renew them. Not for caches. Requires version 0.5.0.
+  public var lease: Bool = false
+  /// The lowest level of the map's reads. Not for the map `default`. Requires version 0.5.0.
+  public var read: KVReadLevel = .local
+  /// The `Cache-Control` of its values in HTTP; nil for `no-cache`. Not for the map `default`. Requires version 0.5.0.
+  public var cacheControl: String?
 
   fileprivate var origin: Origin
 
@@ -96,6 +102,9 @@ extension KVMapSettings {
     case evict(Bool?)
     case quota(Int?)
     case sync(Bool)
+    case lease(Bool)
+    case read(KVReadLevel)
+    case cacheControl(String?)
 
     /// Its name, and its value as JSON.
     fileprivate var member: (String, String) {
@@ -107,6 +116,9 @@ extension KVMapSettings {
       case .evict(let evicts): ("evict", evicts?.description ?? "null")
       case .quota(let bytes): ("quota", bytes?.description ?? "null")
       case .sync(let syncs): ("sync", syncs.description)
+      case .lease(let isLease): ("lease", isLease.description)
+      case .read(let level): ("read", #""\#(level)""#)
+      case .cacheControl(let text): ("cache-control", text.map(SettingsDocument.quoted) ?? "null")
       }
     }
   }
@@ -124,6 +136,20 @@ struct SettingsDocument: Decodable {
   let evict: Bool?
   let quota: Int?
   let sync: Bool?
+  let lease: Bool?
+  let read: String?
+  let cacheControl: String?
+
+  private enum CodingKeys: String, CodingKey {
+    case mode, ttl, replicas, history, evict, quota, sync, lease, read
+    case cacheControl = "cache-control"
+  }
+
+  fileprivate static func quoted(_ text: String) -> String {
+    var json: [UInt8] = []
+    Array(text.utf8).withUnsafeBytes { appendJSONString($0, to: &json) }
+    return String(decoding: json, as: UTF8.self)
+  }
 
   init(_ settings: KVMapSettings) {
     // Zero would mean that keys never expire.
@@ -132,14 +158,19 @@ struct SettingsDocument: Decodable {
       settings.origin.namesMode ? settings.mode.rawValue : nil, settings.replicas, settings.history
     )
     (evict, quota, sync) = (settings.evict, settings.quota, settings.sync)
+    (lease, cacheControl) = (settings.lease, settings.cacheControl)
+    read = settings.read == .local ? nil : "\(settings.read)"
   }
 
   var bytes: [UInt8] {
     let replicas = replicas.map(String.init) ?? "null"
     // Older nodes refuse these.
-    let newer =
+    var newer: String =
       (evict.map { #","evict":\#($0)"# } ?? "") + (quota.map { #","quota":\#($0)"# } ?? "")
       + (sync == true ? #","sync":true"# : "")
+    if lease == true { newer += #","lease":true"# }
+    if let read { newer += #","read":"\#(read)""# }
+    if let cacheControl { newer += #","cache-control":\#(Self.quoted(cacheControl))"# }
     let mode: String = mode.map { #""mode":"\#($0)","# } ?? ""
     return Array(#"{\#(mode)"ttl":"\#(ttl)","replicas":\#(replicas),"history":\#(history)\#(newer)}"#.utf8)
   }
@@ -154,5 +185,7 @@ extension KVMapSettings {
       mode: mode, ttl: milliseconds == 0 ? nil : .milliseconds(milliseconds), replicas: document.replicas,
       history: document.history)
     (evict, quota, sync) = (document.evict, document.quota, document.sync ?? false)
+    (lease, cacheControl) = (document.lease ?? false, document.cacheControl)
+    read = [KVReadLevel.committed, .linearizable].first { "\($0)" == document.read } ?? .local
   }
 }

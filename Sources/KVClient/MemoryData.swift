@@ -44,6 +44,7 @@ struct MemoryData: Sendable {
   var items: [Name: Item] = [:]
   var logs: [[UInt8]: [[UInt8]]] = [:]
   var jobs = MemoryJobs()
+  var groups: MemoryGroups = MemoryGroups()
   /// The offset of the latest change. All partitions share one sequence.
   var last: UInt64 = 0
   var isStopped = false
@@ -70,6 +71,7 @@ struct MemoryData: Sendable {
 
   /// Whether this response ends a long poll.
   func endsPoll(_ answer: ClientAnswer, _ operation: ClientOperation) -> Bool {
+    if operation.writeWait != nil { return answer.status != 412 && answer.bytes != MemoryGroups.noMessages }
     guard answer.status == 200 else { return answer.status != 404 }
     return answer.bytes.withUnsafeBytes { bytes in
       switch operation.withView(\.operation) {
@@ -83,6 +85,7 @@ struct MemoryData: Sendable {
   /// Removes expired values and jobs.
   mutating func expire() {
     if jobs.expire(now: Driver.now()) { wake() }
+    if groups.expire(now: Driver.now()) { wake() }
     let now = MemoryData.now()
     guard now >= soonest else { return }
     soonest = items.values.reduce(.max) { $1.value != nil && $1.expiry > now ? min($0, $1.expiry) : $0 }
@@ -92,7 +95,9 @@ struct MemoryData: Sendable {
 
   /// When `expire` is due next, on the clock of `Driver.now`.
   var nextExpiry: UInt64 {
-    min(jobs.nextDeadline, soonest == .max ? .max : Driver.now() + 1 + soonest - min(soonest, MemoryData.now()))
+    min(
+      jobs.nextDeadline, groups.nextDeadline,
+      soonest == .max ? .max : Driver.now() + 1 + soonest - min(soonest, MemoryData.now()))
   }
 
   // MARK: - Operations
@@ -119,6 +124,9 @@ struct MemoryData: Sendable {
     case .readChanges: answer = readChanges(name, view)
     case .appendMessage: answer = appendMessage(name.key, view)
     case .readMessages: answer = readMessages(name.key, view)
+    case .takeMessages, .updateMessages, .readGroups, .setGroup:
+      answer = groups.execute(view, messages: logs[name.key] ?? [])
+      if view.operation.isWrite, answer.bytes != MemoryGroups.noMessages { wake() }
     case .batch:
       answer =
         maps.isAtomic(map)
@@ -232,6 +240,9 @@ struct MemoryData: Sendable {
 
   private mutating func touch(_ name: Name, _ view: OperationView, _ old: Item?) -> ClientAnswer {
     guard var item = old else { return .notFound }
+    if let condition: Revision = view.revision, !isMet(condition, name, old) {
+      return ClientAnswer(error: 412, "The key does not meet the condition.")
+    }
     guard item.value!.count <= MemoryLimits.editedValue else { return MemoryLimits.tooLarge("The value") }
     last += 1
     item.expiry = MemoryData.now() + view.record.expiry

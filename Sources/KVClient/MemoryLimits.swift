@@ -56,7 +56,7 @@ enum MemoryLimits {
       "A \(subject) must have 1 to 200 of the characters A-Z a-z 0-9 . _ - and start with a letter or digit.")
   }
 
-  private static func isName(_ name: UnsafeRawBufferPointer) -> Bool {
+  static func isName(_ name: UnsafeRawBufferPointer) -> Bool {
     func isAlphanumeric(_ byte: UInt8) -> Bool {
       (UInt8(ascii: "a")...UInt8(ascii: "z")).contains(byte | 0x20)
         || (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte)

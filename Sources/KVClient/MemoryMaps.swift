@@ -65,6 +65,12 @@ struct MemoryMaps: Sendable {
       return ClientAnswer(error: 400, "The default map's mode cannot be changed. Use a named map.")
     }
     guard !new.sync || new.mode != .cache else { return Self.cacheSync }
+    guard !new.lease || new.mode != .cache else {
+      return ClientAnswer(error: 400, "A map in mode cache does not support lease.")
+    }
+    guard !map.isEmpty || new.read == .local && new.cacheControl == nil else {
+      return ClientAnswer(error: 400, "The default map does not support read and cache-control. Use a named map.")
+    }
     settings[map] = new
     return read(map)
   }

@@ -78,6 +78,9 @@ final class MemoryNode: Backend {
       if view.record.value.count > MemoryLimits.editedValue, isJob(operation) {
         return .success(MemoryLimits.tooLarge("A value of a checked map"))
       }
+      if operation.writeWait != nil, isJob(operation) {
+        return .success(ClientAnswer(error: 400, "A map in mode checked does not support PUT with wait."))
+      }
       if view.concern?.sync == .required, data.withLock({ $0.maps.isCache([UInt8](view.record.map)) }) {
         return .success(MemoryMaps.cacheSync)
       }
@@ -125,6 +128,7 @@ final class MemoryNode: Backend {
 extension ClientOperation {
   /// When the operation's own timeout ends; nil if it has none.
   fileprivate func deadline(from now: UInt64) -> UInt64? {
+    if let writeWait { return now + writeWait }
     let timeout = withView { $0.concern?.timeout ?? 0 }
     return timeout == 0 ? nil : now + UInt64(timeout)
   }

@@ -31,6 +31,8 @@ package struct ClientCore: ~Copyable {
     /// After this it isn't sent any more. For a request to a worker it is when its timeout ends; the deadline is a
     /// little later, to allow for the response.
     var timeoutEnd = UInt64.max
+    /// When the wait of a waiting write ends. A retry gets only the remaining time.
+    var waitEnd: UInt64?
     /// When it may be sent again; 0 while it isn't put off.
     var notBefore: UInt64 = 0
     var attempts = 0
@@ -135,6 +137,7 @@ package struct ClientCore: ~Copyable {
     if operation != nil { hasOperations = true }
     let job = Job(operation, deadline: deadline, timeout: deadline - min(deadline, now))
     if let timeout = operation?.workerTimeout { job.timeoutEnd = now + UInt64(timeout) }
+    job.waitEnd = operation?.writeWait.map { now + $0 }
     jobs.insert(job, tag)
     firstDeadline = min(firstDeadline, deadline)
     waiting.append(tag)
@@ -237,9 +240,12 @@ package struct ClientCore: ~Copyable {
       return deliver(tag, .success(answer))
     }
     guard let job = jobs[tag], let operation = job.operation else { return }
+    // The caller of a waiting write falls back to polling.
+    if job.waitEnd != nil, answer.isUnsupported { return refuse(tag, answer.status, answer.sentence) }
     guard [429, 503, 504].contains(answer.status), operation.isRepeatable else {
       if answer.status == 504 { return finish(tag, .failure(.unknown(answer.sentence))) }
       if answer.status == 429 || answer.status == 503 { return finish(tag, .failure(.unavailable(answer.sentence))) }
+      let answer: ClientAnswer = answer.withHandlerStatus
       // What this attempt says isn't true of an earlier one: nodes remember only results below 500, and look at a
       // token's rights before they look for a result.
       if job.mayBeDone, answer.status >= 500 || !token.isEmpty && [401, 403].contains(answer.status) {
@@ -402,6 +408,8 @@ package struct ClientCore: ~Copyable {
     {
       job.asksForRevision = true
       links[place].connection.add(operation.asking(for: minimum), tag, in: partition)
+    } else if let end: UInt64 = job.waitEnd {
+      links[place].connection.add(operation.withWriteWait(end - min(end, now)), tag, in: partition)
     } else if job.timeoutEnd != .max {
       // A retry only gets the remaining time, so that no worker's result is applied after the timeout.
       links[place].connection.add(operation.withWorkerTimeout(UInt32(job.timeoutEnd - now)), tag, in: partition)

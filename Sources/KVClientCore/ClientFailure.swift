@@ -36,6 +36,14 @@ package struct ClientAnswer: Equatable, Sendable {
 
   /// Whether the operation failed.
   package var isFailure: Bool { status >= 400 }
+  /// Whether it was refused because some node is too old for it.
+  var isUnsupported: Bool { status == 503 && bytes.starts(with: "Not applied: this feature requires version".utf8) }
+  /// The same result without the offset that marks a handler's status.
+  var withHandlerStatus: ClientAnswer {
+    var result: ClientAnswer = self
+    result.status %= Int(JobAnswer.ownStatusOffset)
+    return result
+  }
   /// The node's own words, or a few where it sent none.
   package var sentence: String {
     bytes.isEmpty ? "The node responded with status \(status)." : String(decoding: bytes, as: UTF8.self)

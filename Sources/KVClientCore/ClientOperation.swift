@@ -119,8 +119,9 @@ package struct ClientOperation: Sendable {
     isRepeatable =
       !isWrite || operation == .touch || operation == .setMapSettings || operation == .deleteKeys || terms.once != nil
       || !terms.idempotencyKey.isEmpty
+    let mayWait: Bool = !isWrite || operation == .put || operation == .takeMessages
     // A request with a range is answered as soon as it is accepted.
-    isPatient = operation == .send ? terms.range == nil : !isWrite && (terms.range != nil || operation == .readChanges)
+    isPatient = operation == .send ? terms.range == nil : mayWait && (terms.range != nil || operation == .readChanges)
     let isNew =
       operation.rawValue > FrameOperation.lost.rawValue || terms.range != nil || terms.bounds != nil
       || (operation == .increment && terms.pointer != nil)
@@ -243,6 +244,21 @@ package struct ClientOperation: Sendable {
       // The timeout is the last field of the concern, which only a range can follow in such a request.
       let end = recordStart - (OperationView($0.baseAddress!).range == nil ? 0 : FrameRange.count)
       $0.storeBytes(of: timeout.littleEndian, toByteOffset: end - 4, as: UInt32.self)
+    }
+    return copy
+  }
+
+  /// Milliseconds that a put waits for its key to be absent, or a take for a message; nil for other operations.
+  package var writeWait: UInt64? {
+    guard isPatient, isWrite else { return nil }
+    return bytes.withUnsafeBytes { OperationView($0.baseAddress!).range?.from }
+  }
+
+  /// The same write with another wait. Precondition: `writeWait` isn't nil, and the range is the last condition.
+  func withWriteWait(_ wait: UInt64) -> ClientOperation {
+    var copy: ClientOperation = self
+    copy.bytes.withUnsafeMutableBytes {
+      $0.storeBytes(of: wait.littleEndian, toByteOffset: recordStart - FrameRange.count, as: UInt64.self)
     }
     return copy
   }

@@ -127,6 +127,7 @@ extension Checks {
           throw KVError.refused(status: 422, reason: "x" + String(repeating: "ä", count: 200))
         }
         if request.body == "missing" { throw KVError.refused(status: 404, reason: "No.") }
+        if request.body == "nonstandard" { throw KVError.refused(status: 499, reason: "No.") }
         if request.body == "reserved" { throw KVError.refused(status: 503, reason: "No.") }
         if request.body == "remove" { request.value = nil }
         return text(Int(request.body) ?? 0)
@@ -140,7 +141,8 @@ extension Checks {
       expect(reason == "x" + String(repeating: "ä", count: 149))
     }
     await expectRefusal(404) { try await texts.send("k", "do", "missing") as Void }
-    await expectRefusal(500) { try await texts.send("k", "do", "reserved") as Void }
+    await expectRefusal(503) { try await texts.send("k", "do", "reserved") as Void }
+    await expectRefusal(500) { try await texts.send("k", "do", "nonstandard") as Void }
     expect(try await texts.send("k", "do", "4067") == text(4067))
     await expectRefusal(413) { try await texts.send("k", "do", "4068") as Void }
     try await texts.send("k", "do", text(1 << 20)) as Void

@@ -10,15 +10,18 @@ extension Checks {
     let settings = {
       var settings = KVMapSettings(mode: .atomic, ttl: .seconds(5400), replicas: 1, history: 1 << 20)
       (settings.evict, settings.quota) = (false, 1 << 30)
+      (settings.lease, settings.read, settings.cacheControl) = (true, .committed, #"private="a""#)
       return settings
     }()
     try await accounts.configure(settings)
     expect(try await accounts.settings() == settings)
-    try await accounts.updateSettings(.ttl(.seconds(7)), .quota(nil))
+    try await accounts.updateSettings(.ttl(.seconds(7)), .quota(nil), .lease(false), .read(.local), .cacheControl(nil))
     var patched = settings
     (patched.ttl, patched.quota) = (.seconds(7), nil)
+    (patched.lease, patched.read, patched.cacheControl) = (false, .local, nil)
     expect(try await accounts.settings() == patched)
     try await accounts.updateSettings(.ttl(settings.ttl), .quota(settings.quota))
+    try await accounts.updateSettings(.lease(true), .read(.committed), .cacheControl(settings.cacheControl))
     _ = try await accounts.batch([.increment("ann", by: 5)])
     expect(try await accounts["ann"] == 5)
     expect(try await accounts["before"] == nil)

@@ -22,6 +22,8 @@ extension Checks {
     try await firstCursor(kv)
     try await changes(kv)
     try await logs(kv)
+    try await queues(kv)
+    try await locks(kv)
     try await replicas(kv)
     try await handlers(kv)
     try await unawaitedRequests(kv)

@@ -22,6 +22,10 @@ struct TestStore {
   var status: Int?
   /// The timeouts of the operations that were received.
   var timeouts: [UInt32] = []
+  /// The waits of the puts that were received.
+  var waits: [UInt64] = []
+  /// The message of `status`; nil for a generic one.
+  var message: String?
 
   /// The number of a key.
   func number(_ key: String) -> Int64 {
@@ -161,8 +165,9 @@ struct TestNode {
   ) -> [UInt8] {
     let (key, partition) = (Array(operation.record.key), PartitionID(hash: operation.record.hash))
     if let concern = operation.concern { store.timeouts.append(concern.timeout) }
+    if operation.operation == .put, let range = operation.range { store.waits.append(range.from) }
     if let status = status ?? store.status {
-      return TestNode.result(index, status, .sentence, Array("The node says \(status).".utf8))
+      return TestNode.result(index, status, .sentence, Array((store.message ?? "The node says \(status).").utf8))
     }
     if !store.isOwner(id, of: partition) { passedOn += 1 }
     var entry: TestStore.Entry?

@@ -1,0 +1,71 @@
+import KVClient
+
+extension Checks {
+  static func locks(_ kv: KVClient) async throws {
+    let map: KVMap<String> = kv.map("locked")
+    async let renewal: Void = renewal(map)
+    try await cancelledWaiter(map)
+    await expectError(matching: { $0 is KVLock.Lost }) {
+      try await map.lock("stolen", ttl: .seconds(2)).withLock { _ in
+        try await map.update("stolen", to: "thief")
+        try await Task.sleep(for: .seconds(30))
+      }
+    }
+    expect(try await map["stolen"] == "thief")
+    try await computeOnce(kv.map("computed"))
+    try await failingRenewals()
+    try await renewal
+  }
+
+  private static func renewal(_ map: KVMap<String>) async throws {
+    let lock: KVLock = map.lock("renewed", ttl: .seconds(2), holder: "ada")
+    let lease: KVLease = try await lock.acquire()
+    async let next: String? = map.lock("renewed", ttl: .seconds(2), holder: "bob").withLock { _ in
+      try await lock.holder()
+    }
+    expect(try await lock.acquire(wait: .zero) == nil)
+    expect(try await lock.acquire(wait: .milliseconds(2200)) == nil)
+    expect(try await lock.holder() == "ada" && lease.isHeld)
+    expect(try await lease.release() && !lease.isHeld)
+    expect(try await next == "bob")
+    expect(try await !lease.release())
+    expect(try await lock.holder() == nil)
+  }
+
+  private static func cancelledWaiter(_ map: KVMap<String>) async throws {
+    let lock: KVLock = map.lock("cancelled", ttl: .seconds(600))
+    let lease: KVLease = try await lock.acquire()
+    let waiter: Task<KVLease, any Error> = Task { try await lock.acquire() }
+    expect(try await lock.acquire(wait: .milliseconds(50)) == nil)
+    waiter.cancel()
+    await expectError(matching: { $0 is CancellationError }) { try await waiter.value }
+    try await lease.release()
+    expect(try await lock.acquire(wait: .seconds(20))?.release() == true)
+  }
+
+  private static func failingRenewals() async throws {
+    let kv: KVClient = KVClient.inMemory()
+    let lease: KVLease = try await kv.map("locked", of: String.self).lock("k", ttl: .milliseconds(100)).acquire()
+    kv.close()
+    try await lease.waitUntilLost()
+    expect(!lease.isHeld)
+  }
+
+  /// The first computation fails, and the second one serves all other callers.
+  private static func computeOnce(_ map: KVMap<Int>) async throws {
+    struct Failure: Error {}
+    let callers: [Task<Int, any Error>] = (0..<8).map { _ in
+      Task {
+        try await map.getOrCompute("value") {
+          let calls: Int = try await map.increment("calls")
+          if calls == 1 { throw Failure() }
+          return calls
+        }
+      }
+    }
+    var values: [Int] = []
+    for caller in callers { values.append((try? await caller.value) ?? 0) }
+    expect(values.sorted() == [0, 2, 2, 2, 2, 2, 2, 2])
+    expect(try await map["calls"] == 2)
+  }
+}
