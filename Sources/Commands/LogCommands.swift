@@ -8,8 +8,10 @@ import Wire
 /// `kvd log`: appends to ordered logs and follows them.
 struct LogCommands: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "log", abstract: "Append to an ordered log, or follow one.",
-    subcommands: [LogAppend.self, LogTail.self])
+    commandName: "log", abstract: "Append to an ordered log, follow it, or manage its groups.",
+    subcommands: [
+      LogAppend.self, LogTail.self, LogGroups.self, LogGroup.self, LogDead.self, LogRequeue.self, LogDiscard.self,
+    ])
 }
 
 /// `kvd log append`: one message from the command line, or each line of standard input, as it comes.
@@ -123,21 +125,19 @@ struct LogTail: ClientCommand {
         if member.name.isString("reset") { page.isReset = true }
         guard member.name.isString("messages") else { continue }
         var messages = member.value.elements()
-        while let message = messages.next() {
-          guard json else {
-            LogTail.append(message, to: &page.lines)
-            continue
-          }
-          // A message that is JSON may span several lines.
-          page.lines += message.bytes.filter { $0 != 10 && $0 != 13 } + [10]
-        }
+        while let message = messages.next() { LogTail.append(message, asJSON: json, to: &page.lines) }
       }
       return page
     }
   }
 
-  /// A message as it was sent, in a line.
-  private static func append(_ message: JSONValue, to lines: inout [UInt8]) {
+  /// Adds a line with a message as it was sent, or with its whole object.
+  static func append(_ message: JSONValue, asJSON: Bool, to lines: inout [UInt8]) {
+    // A message that is JSON may span several lines.
+    guard !asJSON else {
+      lines += message.bytes.filter { $0 != 10 && $0 != 13 } + [10]
+      return
+    }
     var value: JSONValue?
     var isEncoded = false
     var members = message.members()

@@ -15,6 +15,9 @@ struct MapSettingsReport {
   var evict: String?
   var quota: String?
   var syncs: Bool
+  var isLease: Bool
+  var read: String?
+  var cacheControl: String?
 
   init(_ object: JSONValue?) {
     mode = object?["mode"]?.plainText ?? "replicated"
@@ -24,6 +27,9 @@ struct MapSettingsReport {
     evict = object?["evict"]?.boolean.map { $0 ? "on" : "off" }
     quota = object?["quota"]?.integer.map { "\($0)" }
     syncs = object?["sync"]?.boolean ?? false
+    isLease = object?["lease"]?.boolean ?? false
+    read = object?["read"]?.plainText
+    cacheControl = object?["cache-control"]?.plainText
   }
 
   /// The default time to live in milliseconds; 0 for none.
@@ -39,8 +45,11 @@ struct MapSettingsReport {
 
   /// The settings that are shown only if they are set.
   var optionalFields: [(name: String, value: String)] {
-    [("evict", evict), ("quota", quota), ("sync", syncs ? "on" : nil)]
-      .compactMap { name, value in value.map { (name, $0) } }
+    [
+      ("evict", evict), ("quota", quota), ("sync", syncs ? "on" : nil), ("lease", isLease ? "on" : nil), ("read", read),
+      ("cache-control", cacheControl),
+    ]
+    .compactMap { name, value in value.map { (name, $0) } }
   }
 
   /// Requests a page of a map's keys, which includes its settings.
@@ -72,12 +81,19 @@ struct MapCommand: ClientCommand {
   @Option(help: ArgumentHelp("Memory for one copy of the map, such as 1GiB, or none.", valueName: "size"))
   var quota: String?
   @Option(help: "Whether every write waits for the disk: on or off.") var sync: String?
+  @Option(help: "Whether keys outlive an outage in which nobody could renew them: on or off.") var lease: String?
+  @Option(help: ArgumentHelp("Lowest read level: local, committed or linearizable.", valueName: "level")) var read:
+    String?
+  @Option(help: ArgumentHelp("Cache-Control of the values, such as max-age=60, or default.", valueName: "text"))
+  var cacheControl: String?
   @Flag(help: "Change the mode even if that hides the map's keys.") var force = false
   @Flag(help: "Delete all keys of the map, and its settings.") var delete: Bool = false
   @Flag(help: "Print the settings as a JSON object.") var json = false
   @OptionGroup var connection: NodeOptions
 
-  private var hasChanges: Bool { [mode, ttl, replicas, history, evict, quota, sync].contains { $0 != nil } }
+  private var hasChanges: Bool {
+    [mode, ttl, replicas, history, evict, quota, sync, lease, read, cacheControl].contains { $0 != nil }
+  }
 
   mutating func validate() throws {
     if delete, hasChanges { throw ValidationError("--delete cannot be combined with settings.") }
@@ -90,6 +106,12 @@ struct MapCommand: ClientCommand {
       throw ValidationError("--evict expects on, off or default, not \"\(evict)\".")
     }
     if let sync, !["on", "off"].contains(sync) { throw ValidationError("--sync expects on or off, not \"\(sync)\".") }
+    if let lease, !["on", "off"].contains(lease) {
+      throw ValidationError("--lease expects on or off, not \"\(lease)\".")
+    }
+    if let read, !["local", "committed", "linearizable"].contains(read) {
+      throw ValidationError("--read expects local, committed or linearizable, not \"\(read)\".")
+    }
     if let replicas, replicas != "default", Int64(replicas) == nil {
       throw ValidationError("--replicas expects a number or default, not \"\(replicas)\".")
     }
@@ -130,6 +152,9 @@ struct MapCommand: ClientCommand {
     if let evict = evict ?? current.evict, evict != "default" { object.add("evict", json: "\(evict == "on")".utf8) }
     if let quota = quota ?? current.quota, quota != "none" { object.add("quota", quota) }
     if sync.map({ $0 == "on" }) ?? current.syncs { object.add("sync", json: "true".utf8) }
+    if lease.map({ $0 == "on" }) ?? current.isLease { object.add("lease", json: "true".utf8) }
+    if let level: String = read ?? current.read, level != "local" { object.add("read", level) }
+    if let text: String = cacheControl ?? current.cacheControl, text != "default" { object.add("cache-control", text) }
     return object.line()
   }
 
