@@ -1,9 +1,11 @@
 // The lists of maps and logs, and the settings of the chosen one.
-/* global byId, make, say, count, bytes, askJSON, showFacts, route, fragment, listing */
+/* global byId, make, say, count, bytes, askJSON, showFacts, route, fragment, listing, duration, showTopTable */
 
 /** The entries that were loaded last. */
-const catalog = { maps: [], logs: [] };
+const catalog = { maps: [], logs: [], isPartial: false };
 const loading = new Set();
+/** The log whose consumer groups are shown. */
+let groupedLog;
 
 /** Reloads the list of the current view. */
 export async function updateCatalog() {
@@ -15,6 +17,7 @@ export async function updateCatalog() {
   try {
     const page = await askJSON(`v1/${kind}`);
     catalog[kind] = page[kind];
+    catalog.isPartial = page.next !== null;
     const notes = [...page.warnings];
     if (page.next !== null) notes.push(`Showing the first ${count(page[kind].length)}. Open others by name.`);
     if (page[kind].length === 0) notes.push(`No ${kind} yet.`);
@@ -36,7 +39,10 @@ export function showCatalog() {
   } else if (view === 'logs') {
     showChoices(
       byId('logs'), catalog.logs, parameters.log, (log) => [fragment('logs', { log: log.name }), log.messages]);
-    showLogFacts(catalog.logs.find((log) => log.name === parameters.log));
+    const chosen = catalog.logs.find((log) => log.name === parameters.log);
+    showLogFacts(chosen);
+    // A log that is beyond the first page of the list may have groups too.
+    updateGroups(chosen?.groups || (!chosen && catalog.isPartial) ? parameters.log : undefined);
   }
 }
 
@@ -68,6 +74,8 @@ function showMapFacts({ keys, settings, bytes: size, evictions, index_bytes: ind
     ['Quota', settings.quota ? bytes(settings.quota, true) : 'none'],
     ['Eviction', { true: 'on', false: 'off' }[settings.evict] || 'cluster default'],
     ['Evicted keys', evictions === undefined ? '–' : count(evictions)],
+    ...[['Leases', settings.lease && 'on'], ['Read level', settings.read], ['Cache-Control', settings['cache-control']]]
+      .filter(([, value]) => value),
   ]);
 }
 
@@ -81,4 +89,24 @@ function showLogFacts(log) {
     ['Memory', bytes(log.bytes, true)],
     ['Retention', limits.join(', ') || 'unlimited'],
   ]);
+}
+
+/** Reloads the consumer groups of a log, or hides them if `name` is undefined. */
+async function updateGroups(name) {
+  if (name !== groupedLog) byId('log-groups').hidden = true;
+  groupedLog = name;
+  const path = `v1/logs/${encodeURIComponent(name)}?groups=true`;
+  if (!name || loading.has(path)) return;
+  loading.add(path);
+  const { groups, failure } = await askJSON(path).catch((error) => ({ failure: error }));
+  loading.delete(path);
+  if (name !== groupedLog) return;
+  byId('log-groups').hidden = groups?.length === 0;
+  if (failure) return say(byId('groups'), `The groups are unavailable. ${failure.message}`);
+  showTopTable(byId('groups'), [
+    ['Group', (row) => row.group],
+    ['Backlog', (row) => count(row.backlog), 'number'],
+    ['Oldest message', (row) => row.backlog && duration(row.age_ms / 1000), 'number'],
+    ['Dead letters', (row) => count(row.dead), 'number'],
+  ], groups);
 }
