@@ -5,7 +5,8 @@ extension Checks {
     let map: KVMap<String> = kv.map("locked")
     async let renewal: Void = renewal(map)
     try await cancelledWaiter(map)
-    await expectError(matching: { $0 is KVLock.Lost }) {
+    let isLoss: (any Error) -> Bool = { $0 is KVLock.Lost }
+    await expectError(matching: isLoss) {
       try await map.lock("stolen", ttl: .seconds(2)).withLock { _ in
         try await map.update("stolen", to: "thief")
         try await Task.sleep(for: .seconds(30))
@@ -38,7 +39,7 @@ extension Checks {
     let waiter: Task<KVLease, any Error> = Task { try await lock.acquire() }
     expect(try await lock.acquire(wait: .milliseconds(50)) == nil)
     waiter.cancel()
-    await expectError(matching: { $0 is CancellationError }) { try await waiter.value }
+    await expectError(matching: { $0 is CancellationError }, { try await waiter.value })
     try await lease.release()
     expect(try await lock.acquire(wait: .seconds(20))?.release() == true)
   }
