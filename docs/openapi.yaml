@@ -29,6 +29,7 @@ info:
       505, and the connection is closed. These are listed below only where a well-formed request can cause them.
 security:
   - bearerToken: []
+  - basicToken: []
   - {}
 servers:
   - url: http://localhost:3000
@@ -38,7 +39,7 @@ tags:
   - name: maps
     description: Key listings and map settings.
   - name: logs
-    description: Ordered logs.
+    description: Ordered logs and their consumer groups.
   - name: node
     description: Node and cluster status and administration.
 paths:
@@ -67,6 +68,18 @@ paths:
             pattern: '^[0-9]+([mM][sS]|[smhSMH])?$'
         - $ref: '#/components/parameters/redirect'
         - $ref: '#/components/parameters/touch'
+        - name: Range
+          in: header
+          description: |
+            One range of bytes, such as `bytes=0-99`. Several ranges get the whole value.
+          schema:
+            type: string
+        - name: If-Range
+          in: header
+          description: |
+            An ETag. If the key has another one, Range is ignored.
+          schema:
+            type: string
       responses: &getResponses
         '200':
           description: The stored value; with `at`, the selected JSON value verbatim, as `application/json`.
@@ -77,12 +90,24 @@ paths:
               $ref: '#/components/headers/Kvd-TTL'
             Kvd-Stale:
               $ref: '#/components/headers/Kvd-Stale'
+            Cache-Control:
+              $ref: '#/components/headers/Cache-Control'
+            Content-Encoding:
+              $ref: '#/components/headers/Content-Encoding'
           content: &bytes
             application/octet-stream: &binary
               schema:
                 type: string
                 format: binary
             '*/*': {}
+        '206':
+          description: The bytes that Range selects.
+          headers:
+            ETag:
+              $ref: '#/components/headers/ETag'
+            Content-Range:
+              $ref: '#/components/headers/Content-Range'
+          content: *bytes
         '304':
           description: If-None-Match matches the current revision.
           headers:
@@ -111,6 +136,8 @@ paths:
           $ref: '#/components/responses/ContentTooLarge'
         '414':
           $ref: '#/components/responses/KeyTooLong'
+        '416':
+          $ref: '#/components/responses/RangeNotSatisfiable'
         '429':
           $ref: '#/components/responses/TooManyWaiting'
         '431':
@@ -142,6 +169,10 @@ paths:
               $ref: '#/components/headers/Kvd-TTL'
             Kvd-Stale:
               $ref: '#/components/headers/Kvd-Stale'
+            Cache-Control:
+              $ref: '#/components/headers/Cache-Control'
+            Content-Encoding:
+              $ref: '#/components/headers/Content-Encoding'
         '304':
           description: If-None-Match matches the current revision.
         '404':
@@ -170,6 +201,22 @@ paths:
         - $ref: '#/components/parameters/ifNoneMatch'
         - $ref: '#/components/parameters/prefer'
         - $ref: '#/components/parameters/idempotencyKey'
+        - name: wait
+          in: query
+          description: |
+            With `If-None-Match: *` and `ttl`: how long to wait for the key to be absent, at most an hour. Waiters are
+            served in order, and get 412 if the wait ends first. The value is limited to 4 KiB.
+          schema:
+            type: string
+            pattern: '^[0-9]+([mM][sS]|[smhSMH])?$'
+        - name: Content-Encoding
+          in: header
+          description: |
+            Codings without parameters, which are stored and returned with a whole value. It is never decoded, and
+            edits of it get 409.
+          schema:
+            type: string
+            examples: [gzip]
       requestBody: &value
         description: The value. Any other media type and any other JSON is accepted too; the Content-Type is stored.
         content: &anyBody
@@ -196,6 +243,8 @@ paths:
           $ref: '#/components/responses/ContentTooLarge'
         '414':
           $ref: '#/components/responses/KeyTooLong'
+        '415':
+          $ref: '#/components/responses/UnsupportedEncoding'
         '422':
           $ref: '#/components/responses/KeyReused'
         '429':
@@ -288,6 +337,8 @@ paths:
           $ref: '#/components/responses/Unknown'
         '507':
           $ref: '#/components/responses/Full'
+        default:
+          $ref: '#/components/responses/HandlerError'
     delete:
       operationId: deleteKey
       tags: [keys]
@@ -968,7 +1019,7 @@ paths:
     get:
       operationId: readLog
       tags: [logs]
-      summary: Read, wait for, or follow messages
+      summary: Read, wait for, or follow messages; describe groups, or list dead letters
       description: |
         Returns only messages that a majority holds, ordered by position. With `Accept: text/event-stream` the response
         is a stream: each message is an event whose id is its position, and `Last-Event-ID` resumes after it. The event
@@ -1013,39 +1064,57 @@ paths:
           schema:
             type: string
             pattern: '^[0-9]+([mM][sS]|[smhSMH])?$'
+        - $ref: '#/components/parameters/group'
+        - name: groups
+          in: query
+          description: |
+            Describes all groups of the log.
+          schema:
+            type: boolean
+        - name: state
+          in: query
+          description: |
+            With `group`: lists up to 256 dead letters. Pass `next` as `from` to continue.
+          schema:
+            type: string
+            enum: [dead]
       responses:
         '200':
-          description: The messages, and the log's first and last positions.
+          description: The messages, and the log's first and last positions; or what `group` or `groups` selects.
           content:
             application/json:
               schema:
-                type: object
-                required: [first, last, next, messages]
-                properties:
-                  first: &position
-                    type: integer
-                    minimum: 0
-                  last: *position
-                  next: *position
-                  cursor:
-                    description: Where to continue. Unlike `next`, it detects a restart of the log.
-                    type: string
-                  reset:
-                    description: The log has restarted since the cursor; the page begins with its oldest message.
-                    type: boolean
-                  messages:
-                    type: array
-                    items:
-                      type: object
-                      required: [position, time, value]
-                      properties:
-                        position: *position
-                        time: *position
-                        type:
-                          type: string
-                        value: {}
-                        base64:
-                          type: boolean
+                anyOf:
+                  - type: object
+                    required: [first, last, next, messages]
+                    properties:
+                      first: &position
+                        type: integer
+                        minimum: 0
+                      last: *position
+                      next: *position
+                      cursor:
+                        description: Where to continue. Unlike `next`, it detects a restart of the log.
+                        type: string
+                      reset:
+                        description: The log has restarted since the cursor; the page begins with its oldest message.
+                        type: boolean
+                      messages:
+                        type: array
+                        items:
+                          type: object
+                          required: [position, time, value]
+                          properties:
+                            position: *position
+                            time: *position
+                            type:
+                              type: string
+                            value: {}
+                            base64:
+                              type: boolean
+                  - $ref: '#/components/schemas/DeadLetters'
+                  - $ref: '#/components/schemas/Group'
+                  - $ref: '#/components/schemas/Groups'
             text/event-stream:
               schema:
                 type: string
@@ -1055,12 +1124,18 @@ paths:
           $ref: '#/components/responses/Unauthorized'
         '403':
           $ref: '#/components/responses/Forbidden'
+        '404':
+          $ref: '#/components/responses/NoSuchGroup'
         '503':
           $ref: '#/components/responses/Unavailable'
     post:
       operationId: appendToLog
       tags: [logs]
-      summary: Append a message, or each line of the body
+      summary: Append a message, or each line of the body; take or acknowledge messages
+      description: |
+        A request with `op`, `done`, `retry` or `touch` concerns a consumer group, and has no body. The last three take
+        up to 256 tickets of one group, separated by commas. A take that is repeated with its Idempotency-Key returns
+        the messages that it still holds.
       parameters:
         - name: split
           in: query
@@ -1071,10 +1146,75 @@ paths:
         - $ref: '#/components/parameters/sync'
         - $ref: '#/components/parameters/timeout'
         - $ref: '#/components/parameters/idempotencyKey'
+        - $ref: '#/components/parameters/group'
+        - name: op
+          in: query
+          description: |
+            With `group`: takes messages, gives dead letters their attempts again, or deletes dead letters.
+          schema:
+            type: string
+            enum: [take, requeue, discard]
+        - name: limit
+          in: query
+          description: |
+            The most messages to take (default 1, at most 256), requeue (default all) or discard (at most 256).
+          schema:
+            type: integer
+            format: int64
+            minimum: 1
+            maximum: 9223372036854775807
+        - name: wait
+          in: query
+          description: |
+            With `op=take`: how long to wait for the first message, at most an hour.
+          schema:
+            type: string
+            pattern: '^[0-9]+([mM][sS]|[smhSMH])?$'
+        - name: done
+          in: query
+          description: |
+            Acknowledges messages.
+          schema:
+            $ref: '#/components/schemas/Tickets'
+        - name: retry
+          in: query
+          description: |
+            Gives messages back.
+          schema:
+            $ref: '#/components/schemas/Tickets'
+        - name: touch
+          in: query
+          description: |
+            Holds messages for longer.
+          schema:
+            $ref: '#/components/schemas/Tickets'
+        - name: ttl
+          in: query
+          description: |
+            With `op=take` or `touch`: how long the messages are held, instead of the group's `timeout`.
+          schema:
+            type: string
+            pattern: '^[0-9]+([mM][sS]|[smhdSMHD])?$'
+        - name: delay
+          in: query
+          description: |
+            With `retry`: the time until the messages can be taken again.
+          schema:
+            type: string
+            pattern: '^[0-9]+([mM][sS]|[smhdSMHD])?$'
       requestBody:
         description: The message. Any other media type and any other JSON is accepted too.
         content: *anyBody
       responses:
+        '200':
+          description: The result of a request for a group.
+          content:
+            application/json:
+              schema:
+                anyOf:
+                  - $ref: '#/components/schemas/TakenMessages'
+                  - $ref: '#/components/schemas/StaleTickets'
+                  - $ref: '#/components/schemas/DeadLetterCount'
         '201': &appended
           description: The message's position, or the positions of the first and last lines.
           headers:
@@ -1101,12 +1241,16 @@ paths:
           $ref: '#/components/responses/Unauthorized'
         '403':
           $ref: '#/components/responses/Forbidden'
+        '404':
+          $ref: '#/components/responses/NoSuchGroup'
         '409':
-          $ref: '#/components/responses/PositionUnknown'
+          $ref: '#/components/responses/LogConflict'
         '413':
           $ref: '#/components/responses/ContentTooLarge'
         '422':
           $ref: '#/components/responses/KeyReused'
+        '429':
+          $ref: '#/components/responses/QueueFull'
         '503':
           $ref: '#/components/responses/Unavailable'
         '504':
@@ -1116,8 +1260,10 @@ paths:
     put:
       operationId: putLogSettings
       tags: [logs]
-      summary: Set the log's retention limits
+      summary: Set the log's retention limits, or create or change a group
+      description: With `group`, the body has the settings to change. Without it, the body has only `keep`.
       parameters:
+        - $ref: '#/components/parameters/group'
         - $ref: '#/components/parameters/sync'
       requestBody:
         required: true
@@ -1141,14 +1287,38 @@ paths:
                       type: integer
                       format: int64
                       minimum: 1
+                timeout:
+                  description: How long a worker holds a message; 30 s at first.
+                  $ref: '#/components/schemas/Duration'
+                attempts:
+                  description: Deliveries after which a message becomes a dead letter; 5 at first.
+                  type: integer
+                  minimum: 1
+                  maximum: 1000000000
+                trim:
+                  description: Whether the log deletes the messages that all its groups have finished.
+                  type: boolean
+                from:
+                  description: Where a new group starts, as a position or `now`. The default is the oldest message.
+                  type: [string, integer]
+                  pattern: '^([0-9]+|now)$'
+                  minimum: 0
       responses:
         '200':
-          description: The limits now in effect.
+          description: The limits now in effect, or the group.
           content:
             application/json:
               schema:
-                type: object
-                required: [log, keep]
+                anyOf:
+                  - type: object
+                    required: [log, keep]
+                  - $ref: '#/components/schemas/Group'
+        '201':
+          description: The group was created.
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Group'
         '400':
           $ref: '#/components/responses/BadRequest'
         '401':
@@ -1166,12 +1336,13 @@ paths:
     delete:
       operationId: deleteLog
       tags: [logs]
-      summary: Delete the log
+      summary: Delete the log with its groups, or one group
       parameters:
+        - $ref: '#/components/parameters/group'
         - $ref: '#/components/parameters/sync'
       responses:
         '204':
-          description: The log was deleted; the next message gets position 1.
+          description: The group or log was deleted. The next message of a deleted log gets position 1.
         '400':
           $ref: '#/components/responses/BadRequest'
         '401':
@@ -2237,6 +2408,10 @@ components:
       type: http
       scheme: bearer
       description: A token of the node's `--token-file`. A node without that option needs none.
+    basicToken:
+      type: http
+      scheme: basic
+      description: The same token as the password, with any user name. Nodes issue no Basic challenge.
   parameters:
     key:
       name: key
@@ -2261,6 +2436,13 @@ components:
       schema:
         type: string
         pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$'
+    group:
+      name: group
+      in: query
+      description: Directs the request to this consumer group of the log.
+      schema:
+        type: string
+        pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$'
     at:
       name: at
       in: query
@@ -2442,10 +2624,26 @@ components:
       schema:
         const: 'true'
     Kvd-TTL:
-      description: The value's remaining time to live, if it has one.
+      description: The value's remaining time to live, if it has one. An increment reports it too, also with 409.
       schema:
         type: string
         pattern: '^[0-9]+ms$'
+    Cache-Control:
+      description: The map's setting `cache-control`, or `no-cache`.
+      schema:
+        type: string
+    Content-Encoding:
+      description: The encoding with which the value was stored, if any.
+      schema:
+        type: string
+    Content-Range:
+      description: The selected bytes and the value's length, as in `bytes 0-99/1000`.
+      schema:
+        type: string
+    Kvd-Handler:
+      description: Is `true` if a worker chose a status that could be taken for the node's. Do not retry it.
+      schema:
+        type: string
   schemas:
     LogLevel:
       type: string
@@ -2583,7 +2781,8 @@ components:
         status:
           description: The status for the sender. With an error status the key is unchanged.
           type: integer
-          enum: [200, 201, 202, 204, 400, 401, 403, 404, 406, 409, 410, 412, 413, 415, 422, 428, 500, 501, 502]
+          enum: [200, 201, 202, 204, 400, 401, 402, 403, 404, 405, 406, 408, 409, 410, 411, 412, 413, 414, 415, 416,
+            417, 421, 422, 423, 424, 425, 428, 429, 431, 451, 500, 501, 502, 503, 504, 505, 507]
           default: 200
         ttl:
           description: The new value's time to live.
@@ -2663,6 +2862,18 @@ components:
         sync:
           description: Whether every write behaves as with `sync=true`. Invalid in mode `cache`.
           type: [boolean, 'null']
+        lease:
+          description: Whether keys outlive an outage in which nobody could renew them. Invalid in mode `cache`.
+          type: [boolean, 'null']
+        read:
+          description: The lowest read level of the map's keys and listings. Not for the map `default`.
+          type: string
+          enum: [local, committed, linearizable]
+        cache-control:
+          description: The Cache-Control of the map's values. Not for the map `default`.
+          type: [string, 'null']
+          pattern: '^[ -~]*$'
+          maxLength: 128
     MapSettingsShown:
       type: object
       required: [replicas, mode, ttl, history]
@@ -2685,6 +2896,13 @@ components:
           minimum: 1
         sync:
           type: boolean
+        lease:
+          type: boolean
+        read:
+          type: string
+          enum: [committed, linearizable]
+        cache-control:
+          type: string
     MapSummary:
       type: object
       required: [name, keys, settings]
@@ -2744,6 +2962,105 @@ components:
               type: string
             bytes:
               type: integer
+        groups:
+          description: The number of consumer groups. Omitted if the log has none.
+          type: integer
+          minimum: 1
+    Tickets:
+      type: string
+      pattern: '^[A-Za-z0-9._,-]+$'
+    Group:
+      description: The settings and figures of a consumer group.
+      type: object
+      required: [group, timeout, attempts, trim, backlog, taken, age_ms, dead]
+      properties:
+        group:
+          type: string
+        timeout:
+          type: string
+        attempts:
+          type: integer
+        trim:
+          type: boolean
+        backlog:
+          description: Messages that are neither finished nor dead.
+          type: integer
+        taken:
+          description: Those of the backlog that a worker holds or has given back.
+          type: integer
+        age_ms:
+          description: The age of the oldest message in the backlog.
+          type: integer
+        dead:
+          description: The number of dead letters.
+          type: integer
+    Groups:
+      description: All groups of a log.
+      type: object
+      required: [groups]
+      properties:
+        groups:
+          type: array
+          items:
+            $ref: '#/components/schemas/Group'
+    Delivery:
+      description: A taken message or a dead letter.
+      type: object
+      required: [position, attempt, time, value]
+      properties:
+        position:
+          type: integer
+        attempt:
+          type: integer
+        ticket:
+          description: Names this delivery. Dead letters have none.
+          type: string
+        time:
+          type: integer
+        type:
+          type: string
+        value:
+          description: The message, as in a page of the log.
+        base64:
+          type: boolean
+    TakenMessages:
+      description: The result of `op=take`; empty if the wait has ended.
+      type: object
+      required: [messages]
+      properties:
+        messages:
+          type: array
+          items:
+            $ref: '#/components/schemas/Delivery'
+    DeadLetters:
+      description: A page of dead letters.
+      type: object
+      required: [messages, next]
+      properties:
+        messages:
+          type: array
+          items:
+            $ref: '#/components/schemas/Delivery'
+        next:
+          description: The `from` of the next page.
+          type: [integer, 'null']
+    StaleTickets:
+      description: The result of `done`, `retry` and `touch`.
+      type: object
+      required: [stale]
+      properties:
+        stale:
+          description: The positions of the tickets that were no longer valid.
+          type: array
+          items:
+            type: integer
+    DeadLetterCount:
+      description: The result of `op=requeue` and `op=discard`.
+      type: object
+      required: [count]
+      properties:
+        count:
+          type: integer
     PatchOperation:
       type: object
       required: [op, path]
@@ -2849,6 +3166,8 @@ components:
       headers:
         ETag:
           $ref: '#/components/headers/ETag'
+        Kvd-TTL:
+          $ref: '#/components/headers/Kvd-TTL'
         Idempotency-Replayed:
           $ref: '#/components/headers/Idempotency-Replayed'
       content:
@@ -2861,6 +3180,8 @@ components:
       headers:
         ETag:
           $ref: '#/components/headers/ETag'
+        Kvd-TTL:
+          $ref: '#/components/headers/Kvd-TTL'
         Idempotency-Replayed:
           $ref: '#/components/headers/Idempotency-Replayed'
       content: *bytes
@@ -2883,11 +3204,40 @@ components:
     NotFound:
       description: There is no such key, or nothing at the pointer.
       content: *problem
+    NoSuchGroup:
+      description: The log has no such group.
+      content: *problem
+    QueueFull:
+      description: Not applied. Unfinished messages have reached the log's limits, or too many requests are waiting.
+      content: *problem
+    LogConflict:
+      description: |
+        No ticket holds its message any more, requeued messages prevent a discard, the position of a repeated append
+        is no longer known, or the write needs `sync` and there are no data directories.
+      content: *problem
+    RangeNotSatisfiable:
+      description: The range is malformed, or beyond the value.
+      headers:
+        Content-Range:
+          $ref: '#/components/headers/Content-Range'
+      content: *problem
+    UnsupportedEncoding:
+      description: The request has a Content-Encoding, but does not store a whole value.
+      content: *problem
+    HandlerError:
+      description: With `send`, any error status that the worker chose.
+      headers:
+        Kvd-Handler:
+          $ref: '#/components/headers/Kvd-Handler'
+      content: *problem
     Conflict:
       description: |
         The operation can't be applied: the value isn't JSON or lacks the structure that the pointer or patch requires,
         a `test` failed, the value isn't an integer, the sum would overflow or exceed `min` or `max`, or the write needs
-        `sync` and there are no data directories. Nothing changed.
+        `sync` and there are no data directories, or the value has a Content-Encoding. Nothing changed.
+      headers:
+        Kvd-TTL:
+          $ref: '#/components/headers/Kvd-TTL'
       content: *problem
     PreconditionFailed:
       description: The If-Match or If-None-Match condition failed. Nothing changed.
@@ -2936,6 +3286,8 @@ components:
         connections (limits.waitingAnswers). Read their responses first. In a batch, individual operations get this
         status.
       headers:
+        Kvd-Handler:
+          $ref: '#/components/headers/Kvd-Handler'
         Retry-After:
           required: true
           schema:
@@ -2947,6 +3299,8 @@ components:
         Not applied: the node doesn't own the partition, is read-only, is still discovering its cluster or is
         overloaded; the write concern can't be met; or the map's mode changed while the value was being received. Retry.
       headers:
+        Kvd-Handler:
+          $ref: '#/components/headers/Kvd-Handler'
         Retry-After:
           required: true
           schema:

@@ -32,7 +32,7 @@ TRANSPORT = {400, 408, 413, 414, 417, 431, 501, 503, 505}
 HEALTHY = {501, 503, 507}
 # Refusals of requests whose parts are right by the document's grammar: because of what is stored, because two parts
 # exclude each other, or because a number is beyond a bound that a pattern can't say.
-STATEFUL = {412, 413, 414, 422}
+STATEFUL = {412, 413, 414, 416, 422}
 BEYOND_GRAMMAR = (
     "min-revision belongs to a different", "at can't be combined with append", "by requires", "by applies only",
     "ttl requires", "ttl must be", "after must be", "An atomic batch", "Nothing was changed", "wait requires",
@@ -43,8 +43,10 @@ BEYOND_GRAMMAR = (
     "answer requires", "handle can only", "A job that fails", "Nothing was written", "The body contains no",
     "op=incr and op=touch take no body", "The lines are in UTF-16", "If-Match and If-None-Match apply only",
     "w and meta.concern differ", "The query and the body", "data and keep can't be combined", "lost must list",
-    "op=touch requires", "A map in mode cache does not support sync", "after and before must be",
-    "count and before cannot")
+    "op=touch requires", "A map in mode cache does not support", "after and before must be",
+    "count and before cannot", "A PUT with wait", "The default map does not support", "A request for a group",
+    "Expected op=take", "Expected up to 256 tickets", "group must be", "timeout, ttl and delay", "from must be",
+    'Expected {"timeout"', "A log can have at most", "groups must be", "Content-Encoding takes no")
 # What is stored before the tests, so that generated requests meet values of all kinds.
 STORED = {
     "object": (b'{"a":{"b":[1,2,{"c":null}]},"":0,"~":"\\u00fc"}', "application/json"),
@@ -118,6 +120,9 @@ def excluded(case, response):
         left_out.append(negative_data_rejection)
     if status in STATEFUL or (status == 400 and (beyond_grammar(case, response) or has_invalid_condition(case))):
         left_out.append(positive_data_acceptance)
+    # An encoding excludes `at`.
+    elif status == 415 and "Content-Encoding" in (case.headers or {}):
+        left_out.append(positive_data_acceptance)
     return left_out
 
 
@@ -160,7 +165,11 @@ def has_invalid_condition(case):
 
 
 def beyond_grammar(case, response):
-    return case.method == "HEAD" or response.json()["detail"].startswith(BEYOND_GRAMMAR)
+    if case.method == "HEAD":
+        return True
+    detail = response.json()["detail"]
+    # The requests for a log and for its groups share a path, and each takes only some of its parameters.
+    return detail.startswith(BEYOND_GRAMMAR) or case.path == "/v1/logs/{log}" and "is not supported here" in detail
 
 
 # Whoever watches a map is answered for ever.

@@ -144,6 +144,33 @@ def use_logs(api, models):
     assert api("read_messages", 200).parsed.data == [{"a": 1}]
 
 
+def use_groups(api, models):
+    settings, actions = models.PutLogSettingsBody(attempts=1, timeout="1m"), models.AppendToLogOp
+    assert api("put_log_settings", 201, "jobs", group="g", body=settings).parsed.attempts == 1
+    api("append_to_log", 201, "jobs", body=api.file(b"a\nb"), split=models.AppendToLogSplit.LINES)
+    first, second = api("append_to_log", 200, "jobs", group="g", op=actions.TAKE, limit=2, wait="1s").parsed.messages
+    assert api("append_to_log", 200, "jobs", done=first.ticket).parsed.stale == []
+    api("append_to_log", 200, "jobs", retry=second.ticket)
+    api("append_to_log", 409, "jobs", touch=second.ticket)
+    assert api("read_log", 200, "jobs", group="g", state=models.ReadLogState.DEAD).parsed.messages[0].attempt == 1
+    assert api("read_log", 200, "jobs", group="g").parsed.dead == 1
+    assert api("append_to_log", 200, "jobs", group="g", op=actions.REQUEUE).parsed.count == 1
+    assert api("read_log", 200, "jobs", groups=True).parsed.groups[0].backlog == 1
+    assert api("list_logs", 200, prefix="jobs").parsed.logs[0].groups == 1
+    api("delete_log", 204, "jobs", group="g")
+    api("read_log", 404, "jobs", group="g")
+
+
+def use_locks_and_byte_ranges(api, models):
+    settings = models.MapSettings(lease=True, cache_control="max-age=60")
+    assert api("put_map_settings", 200, "locks", body=settings).parsed.settings.lease
+    for status in 201, 412:
+        api("put_map_key", status, "locks", "k", body=api.file(b"ada"), if_none_match="*", ttl="1h", wait="1ms")
+    part = api("get_map_key", 206, "locks", "k", range_="bytes=1-")
+    assert (part.content, part.headers["cache-control"]) == (b"da", "max-age=60")
+    api("get_map_key", 416, "locks", "k", range_="bytes=9-")
+
+
 def use_node(api):
     name = api("get_status", 200).parsed.node.name
     assert api("get_health", 200).parsed.quorum
@@ -174,5 +201,7 @@ def test_every_operation_works_with_a_token(package, start, tmp_path):
         use_handlers(api, package.models, node)
         use_watch(api)
         use_logs(api, package.models)
+        use_groups(api, package.models)
+        use_locks_and_byte_ranges(api, package.models)
         use_node(api)
     assert api.used == set(api.tags)
