@@ -391,7 +391,8 @@ class TestOrigins:
             answer = node.call(method, target, body, page)
             assert answer.status < 300 and answer.header("access-control-allow-origin"), (method, target)
         asked = node.call("OPTIONS", "/k", None, {**page, "Access-Control-Request-Method": "PUT"})
-        assert {"prefer", "cache-control"} <= set(asked.header("access-control-allow-headers").lower().split(", "))
+        assert {"prefer", "cache-control", "range", "if-range", "content-encoding"} <= set(
+            asked.header("access-control-allow-headers").lower().split(", "))
 
     def test_that_are_allowed_write_and_read(self, guarded):
         page = {"Origin": "https://app.example.com"}
@@ -404,7 +405,8 @@ class TestOrigins:
             answer = guarded.call(method, "/page", body, {**page, **bearer(WRITER)})
             assert answer.status < 300 or method == "GET"
             assert answer.header("access-control-allow-origin") and answer.header("vary") == "Origin"
-            assert "ETag" in answer.header("access-control-expose-headers")
+            assert {"ETag", "Content-Range", "Kvd-Handler"} <= set(
+                answer.header("access-control-expose-headers").split(", "))
         answer = guarded.call("GET", "/page", None, page)
         assert answer.problem(401) and answer.header("access-control-allow-origin")
         # The next request of the connection is somebody else's.
