@@ -107,6 +107,15 @@ class KVDCluster(Cluster):
                 return prefix
         raise RuntimeError("no partition of that kind")
 
+    def local_log(self, prefix: str) -> str:
+        """The path of a new log that the first node owns."""
+        for number in range(100):
+            path, before = f"/v1/logs/{prefix}{number}", self.members[0].metric("kvd_relayed_total")
+            self.ask("PUT", path, '{"keep":{}}')
+            if self.members[0].metric("kvd_relayed_total") == before:
+                return path
+        raise RuntimeError("the first node owns no log")
+
 
 def kvd_nodes(count=3, memory="4GiB", binary=None, before=(), options=(), threads=1, disk=None):
     """Nodes of the shipped binary, or of another one, that find each other and hold each key `count` times. `before`

@@ -51,6 +51,8 @@ class Client:
 
 
 class HTTPClient(Client):
+    etag = b""  # of the last response that had one
+
     def receive(self) -> bytes:
         """The body of the next response. A failed operation of a batch is an error too."""
         length = self.head()
@@ -68,6 +70,8 @@ class HTTPClient(Client):
                 length = int(line[15:])
             elif line.startswith(b"Transfer-Encoding:"):
                 length = None
+            elif line.startswith(b"ETag:"):
+                self.etag = line[5:].strip()
         if not status.startswith(b"HTTP/1.1 2"):
             raise RuntimeError(f"a request failed: {status!r} {self._read(length or 0)[:300]!r}")
         return length

@@ -487,5 +487,5 @@ def test_the_benchmarks_run(tmp_path):
     assert "## Bars" in text and "nan" not in text and "None" not in text
     for title in ("HTTP GET", "Binary protocol", "Replicated PUT", "Large values", "Round trip", "Pauses", "Memory",
                   "A million records", "Restart", "Data directory", "Scaling", "Threads", "Latency at half",
-                  "Hot leaves", "Cross-check", "Export and import"):
+                  "Hot leaves", "Cross-check", "Export and import", "Job queues", "A contended lock"):
         assert f"\n## {title}" in text, title

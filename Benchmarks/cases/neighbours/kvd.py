@@ -4,7 +4,7 @@ import itertools
 import json
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Any
 from urllib.parse import quote
 
@@ -12,6 +12,7 @@ from harness.clusters import wait_until
 from harness.load import Load, measure
 from harness.scripted import request
 
+from ..queues import BACKLOG, KVDQueue
 from .workload import MB, VALUE, Rounds, Session, chunks, disconnect, expect, expiring, names, send_each
 
 # Just under 1 MB.
@@ -133,6 +134,17 @@ def clear(session: Session) -> Rounds:
     while True:
         store(session, "cleared", names(session.sizes.removals, "old"))
         yield lambda: delete_listed(session, "cleared", session.sizes.removals)
+
+
+def clear_on_server(session: Session) -> Rounds:
+    def run() -> None:
+        response = json.loads(session.client.call(request("DELETE", "/v1/maps/pruned?prefix=old")))
+        expect("deleted keys", response["deleted"], session.sizes.removals)
+
+    store(session, "pruned", names(1000))
+    while True:
+        store(session, "pruned", names(session.sizes.removals, "old"))
+        yield run
 
 
 def expiry(session: Session) -> Rounds:
@@ -295,3 +307,9 @@ def capped_appends(session: Session) -> Rounds:
 def log_pages(session: Session) -> Rounds:
     session.client.call(request("POST", "/v1/logs/paged?split=lines", f"{VALUE}\n" * 5000))
     return session.rounds(lambda: expect("messages", len(get(session, "/v1/logs/paged?limit=1000")["messages"]), 1000))
+
+
+def busy_queue(session: Session, batch: int) -> Rounds:
+    with closing(KVDQueue(session.cluster, BACKLOG)) as queue:
+        while True:
+            yield lambda: queue.work(batch, session.sizes.seconds)

@@ -52,6 +52,7 @@ GROUPS = {
     ],
     "removals": [
         Neighbour("clear", "{removals:,} keys deleted", kvd.clear, valkey.clear),
+        Neighbour("clear-prefix", "{removals:,} keys deleted by one request", kvd.clear_on_server),
         Neighbour("expiry", "{removals:,} keys expire together", kvd.expiry, valkey.expiry),
         Neighbour("lower-quota", "most of {removals:,} keys evicted", kvd.lower_quota),
     ],
@@ -95,6 +96,7 @@ GROUPS = {
     "crowds": [
         Neighbour("capped-append", "appends beside {crowd:,} logs", kvd.capped_appends, valkey.capped_appends),
         Neighbour("log-page", "1,000 messages", kvd.log_pages, valkey.log_pages),
+        Neighbour("queue", "32 workers, batches of 256", bind(kvd.busy_queue, 256), bind(valkey.busy_queue, 256)),
         Neighbour("long-polls", "PUTs beside {crowd:,} long polls", kvd.long_polls, valkey.long_polls),
         Neighbour("watched-prefixes", "PUTs beside {crowd:,} prefixes",
                   bind(kvd.watched_puts, is_shared=False), bind(valkey.watched_puts, is_shared=False)),

@@ -3,12 +3,13 @@
 import itertools
 import re
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Any
 
 from harness.clusters import wait_until
 from harness.pipelines import command
 
+from ..queues import ValkeyQueue
 from .workload import MB, VALUE, Rounds, Session, chunks, disconnect, expect, expiring, names, send_each
 
 
@@ -179,3 +180,9 @@ def log_pages(session: Session) -> Rounds:
     session.client.pipeline([command("XADD", "paged", "*", "value", VALUE)] * 5000)
     return session.rounds(
         lambda: expect("messages", len(call(session, "XRANGE", "paged", "-", "+", "COUNT", 1000)), 1000))
+
+
+def busy_queue(session: Session, batch: int) -> Rounds:
+    with closing(ValkeyQueue(session.cluster)) as queue:
+        while True:
+            yield lambda: queue.work(batch, session.sizes.seconds)
