@@ -1,10 +1,13 @@
 """Deleting prefixes, maps and logs, on one node and on six. Whatever is deleted is freed."""
 
 import json
+from functools import partial
+from itertools import cycle
 from urllib.parse import quote
 
 import pytest
 
+import streams
 from commands import Commands, with_tokens
 from data_directories import kill, stop
 from http1 import request
@@ -16,6 +19,7 @@ from streams import Events
 
 MATCHING = [f"a/{number:04}" for number in range(1500)]
 OTHERS = ["a", "a.", "a0", "b"]
+SIZES = [1, pytest.param(6, marks=pytest.mark.extended)]
 
 
 @pytest.fixture(scope="module", params=[1, 6])
@@ -26,6 +30,10 @@ def nodes(request, io):
 
 def keys(node, map_path):
     return sorted(listed(node, map_path, read="linearizable"))
+
+
+def bearer(token):
+    return {"Authorization": f"Bearer {token}"}
 
 
 def send_all(node, method, targets, body=None, depth=100):
@@ -119,15 +127,21 @@ def test_workers_check_each_deletion(nodes, map_path, query):
     assert keys(nodes[0], map_path) == ["at-risk"] and call(nodes[0], "GET", map_path)["settings"] == settings
 
 
-def test_a_prefix_needs_the_write_role_and_a_map_the_admin_role(start, tmp_path):
+@pytest.mark.parametrize("size", SIZES)
+def test_a_prefix_needs_the_write_role_and_a_map_the_admin_role(io, tmp_path, size):
     roles = {"r" * 16: "read {}", "w" * 16: "write {}", "a" * 16: "admin {}", "s" * 16: "admin {} shop"}
-    node = with_tokens(start, tmp_path, "\n".join(line.format(token) for token, line in roles.items()))
-    for target, expected in {"m?prefix=a": [403, 200, 200, 403], "m": [403, 403, 200, 403],
-                             "m?after=3": [403, 403, 200, 403], "default": [403, 403, 200, 403],
-                             "shop": [403, 403, 200, 200]}.items():
-        assert node.call("DELETE", f"/v1/maps/{target}").status == 401
-        assert [node.call("DELETE", f"/v1/maps/{target}", headers={"Authorization": f"Bearer {token}"}).status
-                for token in roles] == expected, target
+    tokens, admin = "\n".join(line.format(token) for token, line in roles.items()), bearer("a" * 16)
+    with with_tokens(partial(streams.nodes, io, size), tmp_path, tokens) as (nodes, _):
+        for target, expected in {"m?prefix=a": [403, 200, 200, 403], "m": [403, 403, 200, 403],
+                                 "m?after=3": [403, 403, 200, 403], "default": [403, 403, 200, 403],
+                                 "shop": [403, 403, 200, 200]}.items():
+            name = target.partition("?")[0]
+            puts = json.dumps([{"op": "put", "map": name, "key": key, "value": "v"} for key in MATCHING[:50]])
+            for node, headers, status in zip(cycle(nodes), [{}, *map(bearer, roles)], [401, *expected]):
+                assert all(each["status"] < 300 for each in node.call("POST", "/v1/batch", puts, admin).json())
+                assert node.call("DELETE", f"/v1/maps/{target}", headers=headers).status == status, target
+                left = nodes[-1].call("GET", f"/v1/maps/{name}?count=true&read=linearizable", headers=admin).json()
+                assert left["count"] == (0 if status == 200 and "after" not in target else 50), target
 
 
 def test_commands_delete_prefixes_and_maps(nodes, map_path, space):
@@ -169,7 +183,7 @@ def messages(page):
     return [(message["position"], message["value"]) for message in page["messages"]]
 
 
-@pytest.mark.parametrize("size", [1, pytest.param(6, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("size", SIZES)
 def test_readers_of_a_freed_log_get_a_reset_and_readers_of_a_new_log_do_not(io, size):
     with settled_nodes(io, size) as nodes:
         writer, reader = nodes[0], nodes[-1]
@@ -244,3 +258,17 @@ def test_names_that_are_gone_take_no_memory(start, kind):
     before = heap_after(range(20_000))
     assert heap_after(range(20_000, 40_000)) - before < 3 << 20
     assert call(node, "GET", "/v1/logs")["logs"] == []
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(300)
+def test_names_that_are_gone_leave_no_records_on_six_nodes(io):
+    with settled_nodes(io, 6) as nodes:
+        for kind, steps in enumerate(LIFECYCLES.values()):
+            names = [f"{kind}{number:0180}" for number in range(1500 if "logs" in steps[0][1] else 200)]
+            for node, (method, target, body) in zip(nodes, steps):
+                send_all(node, method, map(target.format, names), body, depth=20)
+        until_logs_are_freed(nodes)
+        for node in nodes:
+            assert call(node, "GET", "/v1/logs")["logs"] == []
+            assert [(each["name"], each["keys"]) for each in call(node, "GET", "/v1/maps")["maps"]] == [("default", 0)]
