@@ -71,7 +71,9 @@ extension World {
     _ host: Int, _ query: String, _ body: String, _ run: MixedRun, succeeded: @escaping (inout World, [UInt8]) -> Void
   ) {
     if !body.isEmpty { checker.asked(toWrite: body, host) }
-    openSession(host, [QueueAudit.request("POST", query, body, isSynced: options.hasJournals)]) { world, responses in
+    // No fault follows the drain, and a node that is left alone refuses synced writes.
+    let isSynced: Bool = options.hasJournals && !run.queues.isDraining
+    openSession(host, [QueueAudit.request("POST", query, body, isSynced: isSynced)]) { world, responses in
       guard run.checksOrigin || run.checksOnlySynced, let response: Session.Response = responses.first else { return }
       if response.status < 300 { succeeded(&world, response.body) }
     }

@@ -92,7 +92,7 @@ struct ConsumerGroup {
     .map { DeadLetter(position: delivery.id, attempts: attempts, message: $0) }
   }
 
-  func isExhausted(_ delivery: Delivery) -> Bool { delivery.attempts >= state.attempts }
+  func isExhausted(_ delivery: Delivery) -> Bool { delivery.isExhausted(after: state.attempts) }
 
   /// The dead letters that have yet to be copied out of the log.
   mutating func exhausted(_ shard: borrowing Shard) -> [Delivery] {
@@ -112,7 +112,8 @@ struct ConsumerGroup {
     let horizon: UInt64 = shard.has(.deliversHeldMessages) ? .max : shard.wall
     var known: ArraySlice<Delivery> = ArraySlice(held)
     if held.isEmpty {
-      known += deliveries.due(at: horizon, limit: request.limit, shard.store) { [state] in $0.attempts < state.attempts
+      known += deliveries.due(at: horizon, limit: request.limit, shard.store) { [state] in
+        !$0.isExhausted(after: state.attempts)
       }
     }
     var bytes: Int = 0
@@ -210,6 +211,15 @@ struct ConsumerGroup {
     guard let letter: DeadLetter = letter(number, store) else { return }
     changes.remove(.letter(number))
     changes.remove(.marker(letter.position))
+  }
+
+  /// Changes the setting. Dead letters stay dead, whether or not they were copied yet.
+  mutating func setAttempts(_ attempts: UInt64, _ shard: borrowing Shard) {
+    for var delivery in attempts > state.attempts ? exhausted(shard) : [] {
+      delivery.markDead()
+      deliveries.set(delivery.id, to: delivery, shard.store)
+    }
+    state.attempts = attempts
   }
 
   /// Gives the oldest dead letters all their attempts again, and returns their number.

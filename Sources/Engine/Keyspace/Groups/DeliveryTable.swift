@@ -10,13 +10,17 @@ struct Delivery: BitwiseCopyable {
   var token: UInt64 = 0
   var attempts: UInt32 = 0
   /// 1 until its worker gives it back.
-  private var held: UInt32 = 0
+  private var held: UInt16 = 0
+  /// 1 if it had used up its attempts before the group got more.
+  private var dead: UInt16 = 0
 
   static var letterBit: UInt64 { 1 << 62 }
 
   init(id: UInt64) { self.id = id }
 
   var letter: UInt64? { id >= Self.letterBit ? id - Self.letterBit : nil }
+  func isExhausted(after limit: UInt64) -> Bool { attempts >= limit || dead != 0 }
+  mutating func markDead() { dead = 1 }
   var isHeld: Bool {
     get { held != 0 }
     set { held = newValue ? 1 : 0 }

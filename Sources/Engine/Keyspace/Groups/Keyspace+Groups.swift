@@ -94,7 +94,7 @@ extension Keyspace {
       group.state.next = min(max(from, group.state.next), group.positions.upperBound)
     }
     group.state.timeout = request.duration ?? group.state.timeout
-    group.state.attempts = request.attempts ?? group.state.attempts
+    if let attempts: UInt64 = request.attempts { group.setAttempts(attempts, shard) }
     if let trims: Bool = request.trims { group.state.trim = trims ? 1 : 0 }
     try group.save(claim: existing == nil ? .write : .removal, &shard)
     try noteGroups(of: keys.log, &shard)
