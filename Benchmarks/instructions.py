@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Counts the instructions that a request takes of kvd's own code, for each given binary: `instructions.py OLD NEW`.
 
-Valgrind counts them, so they don't depend on what else the machine does, and differ by less than 1 % from run to run:
+Valgrind counts them, so on a quiet machine they differ by less than 1 % from run to run:
 small changes show that no timing can tell from noise. The kernel's work isn't among them.
 
 With three nodes they differ by some 3 %: how many requests share a turn depends on how fast the other two answer.
@@ -10,6 +10,7 @@ With three nodes they differ by some 3 %: how many requests share a turn depends
 import argparse
 import subprocess
 import tempfile
+import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -24,6 +25,8 @@ PAGES = Load(workload="get", keys=800, connections=1, prefix=f"v1/logs/load?limi
 # Of keys that the counted node owns and two others copy: each client has one, in a partition of its own.
 OWNED = Load(workload="put", keys=1, connections=1)
 CLIENTS = 10
+# A new cluster keeps checking its partitions for a moment, which is no cost of a request.
+SETTLE_SECONDS = 2
 # Of any keys, through one of three nodes, all of which are counted.
 REPLICATED = Load(workload="put", keys=10_000, pipeline=16)
 # What is measured, how often, and how many of them a request counts for.
@@ -86,6 +89,8 @@ def profile(binary, load, count, cores):
         start = cluster if load is OWNED or load is REPLICATED else alone
         with start(binary, [counter.command for counter in counters], cores) as server, ExitStack() as counting:
             run = prepare(server, load, count)
+            if start is cluster:
+                time.sleep(SETTLE_SECONDS)
             for counter, pid in zip(counters, server.pids):
                 counting.enter_context(counter.counts(pid))
             run()

@@ -16,7 +16,7 @@ package struct BurstLimit {
   private static var operations: Int { 768 }
   private static var longestPause: UInt64 { 10_000_000 }
 
-  /// Whether clients that have pending operations must wait with further ones.
+  /// Whether clients that add many pending operations must wait.
   package var isReached: Bool { deadline != .max }
 
   /// Returns whether `waiting` may continue now.

@@ -64,6 +64,8 @@ package struct Connection {
   var isQueued: Bool = false
   /// Its last input was much work, so the next does not start in a turn whose budget is spent.
   package var isBulk: Bool = false
+  /// Whether its last slice left many operations pending; see `BurstLimit`.
+  var isBursty: Bool = false
   /// Monotonic milliseconds: the last byte received or taken by the client, and the start of the current phase.
   var activity: UInt64
   var pendingWrites: PendingWrites = PendingWrites()

@@ -13,7 +13,7 @@ extension Core {
     if budget.isSpent { shard.turn.inputBudget = TurnBudget(size: shard.configuration.turnBudget / 4) }
     while !shard.turn.inputBudget.isSpent, let id: ConnectionID = connections.parked.popFirst() {
       guard let connection = connections.find(id) else { continue }
-      if connections.bursts.isReached, connection.pointee.output.gaps > 0 {
+      if connections.bursts.isReached, connection.pointee.isBursty {
         connections.bursts.waiting.append(.connection(id))
         continue
       }
@@ -21,6 +21,7 @@ extension Core {
       connections.dequeue(connection)
       resumeBlocked()
       connection.pointee.isBulk = before - shard.turn.inputBudget.remaining > TurnBudget.stepCost
+      connection.pointee.isBursty = connection.pointee.output.gaps >= 8
     }
     if budget.isSpent { shard.turn.inputBudget = budget }
   }

@@ -37,7 +37,8 @@ extension Core {
     guard connection.pointee.state == .open else { return }
     connection.pointee.activity = monotonicMilliseconds
     guard !connection.pointee.isLast else { return }  // what follows the last request is nobody's
-    if shard.turn.inputBudget.isSpent, connection.pointee.isBulk, connection.pointee.peer?.pointee.isInValue != true,
+    if connection.pointee.isBulk, shard.turn.inputBudget.isSpent || connections.bursts.isReached,
+      connection.pointee.peer?.pointee.isInValue != true,
       !connection.pointee.isBlocked, connections.park(connection, unparsed: count, shard)
     {
       connection.pointee.input.append(bytes, count)

@@ -1,4 +1,5 @@
 import Basics
+import CXXHash
 import Topology
 import Wire
 
@@ -68,6 +69,7 @@ extension Keyspace {
       let contentType = operation.pointee.contentType
       var revision = Revision(partition: key.partition, epoch: Epoch(0), offset: Offset(0))
       if isSplit {
+        shard.turn.budget.charge(body.count + count * TurnBudget.operationCost)
         var lines = Lines(body)
         var index = start
         while let line = lines.next() {
@@ -345,7 +347,9 @@ struct Lines {
 
   mutating func next() -> UnsafeRawBufferPointer? {
     guard !rest.isEmpty else { return nil }
-    let end = rest.firstIndex(of: UInt8(ascii: "\n")) ?? rest.count
+    let text: UnsafePointer<UInt8> = rest.baseAddress!.assumingMemoryBound(to: UInt8.self)
+    var end: Int = kvd_find_control(text, 0, rest.count)
+    while end < rest.count, text[end] != UInt8(ascii: "\n") { end = kvd_find_control(text, end + 1, rest.count) }
     let hasReturn = end > 0 && rest[end - 1] == UInt8(ascii: "\r")
     let line = UnsafeRawBufferPointer(rebasing: rest[..<(hasReturn ? end - 1 : end)])
     rest = UnsafeRawBufferPointer(rebasing: rest[min(end + 1, rest.count)...])

@@ -52,6 +52,10 @@ struct Backlog: ~Copyable {
     if queues[source] != nil || Operation.readsWholeValue(operation) || operation.pointee.kind.concernsGroup {
       return source
     }
+    // An append of many lines.
+    if operation.pointee.kind == .appendMessage, operation.pointee.hasOptions, operation.pointee.options.range != nil {
+      return source
+    }
     if [.list, .listValues, .readChanges].contains(operation.pointee.kind) { return .scans }
     // A job without an answer does not name its client.
     guard connection == nil, operation.pointee.kind.isOrdered else { return nil }
