@@ -157,7 +157,7 @@ def test_a_large_group_is_restored_and_moves_to_new_nodes(io: str, tmp_path: Pat
         until_settled(nodes)
         queue = Queue(nodes[0]).configure(attempts=1, timeout="1h", trim=True)
         for values in [["x" * 500_000]] * 3 + [["y"] * 3000]:
-        queue.add(values)
+            queue.add(values)
         queue.drain("retry")
         queue.add(range(10_000))
         held = queue.drain("touch")

@@ -190,7 +190,7 @@ final class MapSettingsTask: RequestTask {
     phase = .confirming(links.count + context.shard.coreCount)
     for link in links { requestConfirmation(over: link, &context) }
     for core in 0..<context.shard.coreCount {
-      let query = CoreQuery(kind: .setMap(entry.settings), map: entry.name)
+      let query = CoreQuery(kind: .setMap, options: TopologyCommand.setMap(entry).encoded())
       let result = context.ask(core, query) { _ in .task(id, element: 0, client: nil) }
       if let result { receive(result, element: 0, &context) }
     }

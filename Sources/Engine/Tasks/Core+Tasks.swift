@@ -59,8 +59,11 @@ extension Core {
   private mutating func answer(_ query: CoreQuery) -> OperationResult {
     var bytes: [UInt8] = []
     switch query.kind {
-    case .setMap(let settings):
-      if query.map.withUnsafeBytes({ keyspace.maps.set($0, settings) }) { resetFeed() }
+    case .setMap:
+      guard case .setMap(let entry)? = try? TopologyCommand(decoding: query.options) else {
+        preconditionFailure("the query does not contain a map's settings")
+      }
+      if entry.name.withUnsafeBytes({ keyspace.maps.set($0, entry.settings) }) { resetFeed() }
       keyspace.maps.applyPolicies(to: &shard.store)
     case .metrics(let withDigests): bytes = sampleMetrics(withDigests: withDigests)
     case .sweep: bytes = samples.sweep.sample(shard).bytes

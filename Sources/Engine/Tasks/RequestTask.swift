@@ -36,8 +36,8 @@ extension RequestTask {
 package struct CoreQuery {
   /// What is requested.
   package enum Kind {
-    /// Adopt the settings of `map`, unless they are older.
-    case setMap(MapSettings)
+    /// Adopt the settings of the encoded `TopologyCommand.setMap` in `options`, unless they are older.
+    case setMap
     /// A sample for `MetricsSum`.
     case metrics(withDigests: Bool)
     /// The `DigestTable` of the `DigestSweep`.
