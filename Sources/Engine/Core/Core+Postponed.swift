@@ -172,7 +172,7 @@ extension Core {
       shard.cluster.hasLease || shard.awaitsLease(isRelayed: waiter.isRelayed)
     else {
       let isDeposed = waiter.isRelayed && !shard.cluster.hasLease && !isShuttingDown
-      complete(waiter.token, isDeposed ? shard.wrongOwner(waiter.partition) : refusal)
+      complete(waiter.token, isDeposed ? shard.possiblyDeposed(waiter.partition) : refusal)
       return shard.drop(waiter)
     }
     if case .revision = waiter.wait {

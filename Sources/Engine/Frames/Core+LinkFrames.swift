@@ -139,6 +139,15 @@ extension Core {
       HTTPStatus(rawValue: Status(rawValue: UInt16(reply.status)).code) != nil
     else { return false }
     if reply.status == Status.wrongOwner.rawValue {
+      // An owner that regains its lease executes the operations behind this one, so a second attempt would be out of
+      // order.
+      if reply.revision.offset == .none, reply.revision.epoch != Epoch(0),
+        let pending = operations.postponed.find(entry.token)?.pointee,
+        pending.kind.isOrdered, shard.cluster.routes.table[Int(pending.partition.rawValue)].owner == link.pointee.index
+      {
+        complete(entry.token, OperationResult(pending.kind.isWrite ? .ownerUnreachable : .ownerUnreachableRead))
+        return true
+      }
       tryAgain(entry, of: request, version: reply.revision.offset.rawValue)
       return true
     }

@@ -103,6 +103,15 @@ extension Shard {
     return result
   }
 
+  /// The same from an owner that has waited in vain for its lease. It names no version, since it may still be the
+  /// owner.
+  mutating func possiblyDeposed(_ partition: PartitionID) -> OperationResult {
+    var result: OperationResult = wrongOwner(partition)
+    guard cluster.routes.owns(partition) else { return result }
+    result.revision = Revision(partition: partition, epoch: result.revision.epoch, offset: .none)
+    return result
+  }
+
   /// An injected bug for mutation testing: `min-revision` is ignored.
   @inline(__always) var forgetsRevision: Bool {
     #if DEBUG

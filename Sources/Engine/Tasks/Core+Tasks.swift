@@ -1,5 +1,6 @@
 import Basics
 import ServerWire
+import Topology
 import Wire
 
 // Queries between cores, and the turns of tasks.

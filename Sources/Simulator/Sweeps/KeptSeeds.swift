@@ -99,5 +99,7 @@ extension SimulationOptions {
     121064,
     // Empty nodes that started before a stopped cluster stayed ready when it returned.
     122743,
+    // An owner without a lease returned a write, regained the lease, and executed the next one.
+    150359,
   ]
 }
