@@ -13,6 +13,7 @@ from data_directories import Site, kill
 from namespaces import Network, require_network
 from node import BACKENDS, BINARY, Node, io_uring_refusal
 from programs import build
+from python_client import APIS, address, clients
 
 pytest_plugins = ["leftovers"]
 
@@ -173,3 +174,15 @@ def name(key):
 def wire(node):
     with node.frames() as connection:
         yield connection
+
+
+@pytest.fixture(params=APIS)
+def connect(request):
+    """Makes clients of the Python library, once for each of its APIs."""
+    with clients(request.param) as connect:
+        yield connect
+
+
+@pytest.fixture
+def kv(connect, node):
+    return connect(address(node))

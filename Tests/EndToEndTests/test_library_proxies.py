@@ -7,13 +7,7 @@ import pytest
 import kvd
 from drivers import Driver
 from node import lasts, until
-from python_client import APIS, Proxy, background, clients
-
-
-@pytest.fixture(params=APIS)
-def connect(request):
-    with clients(request.param) as connect:
-        yield connect
+from python_client import Proxy, background
 
 
 def page(status):

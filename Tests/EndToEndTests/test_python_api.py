@@ -10,21 +10,10 @@ import pytest
 
 import kvd
 from node import until
-from python_client import APIS, Proxy, address, background, clients
+from python_client import Proxy, address, background
 
 ODD_KEYS = [" ", "a b", "a/b", "/", "//", ".", "..", "../x", "?a=1", "#", "%", "%2F", "a+b", "a&b", '"', "\\",
             "\r\nX: y", "\0", "ключ", "🔑", "livez", "v1/maps", ',"value":1', "k" * 16384]
-
-
-@pytest.fixture(params=APIS)
-def connect(request):
-    with clients(request.param) as connect:
-        yield connect
-
-
-@pytest.fixture
-def kv(connect, node):
-    return connect(address(node))
 
 
 @pytest.fixture

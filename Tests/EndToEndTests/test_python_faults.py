@@ -17,15 +17,9 @@ from certificates import Authority
 from kvd._blocking import Emit
 from kvd._http import Parser
 from node import ROOT, Node, free_port, lasts, own_cluster, until
-from python_client import APIS, Proxy, address, background, clients, no_late_retries, three_nodes
+from python_client import Proxy, address, background, no_late_retries, three_nodes
 
 TOKEN = "0123456789abcdef0123"
-
-
-@pytest.fixture(params=APIS)
-def connect(request):
-    with clients(request.param) as connect:
-        yield connect
 
 
 @pytest.fixture

@@ -7,18 +7,7 @@ import pytest
 
 import kvd
 from node import lasts, until
-from python_client import APIS, Proxy, address, background, clients
-
-
-@pytest.fixture(params=APIS)
-def connect(request):
-    with clients(request.param) as connect:
-        yield connect
-
-
-@pytest.fixture
-def kv(connect, node):
-    return connect(address(node))
+from python_client import Proxy, address, background
 
 
 def test_waiters_are_served_in_order_with_one_request_each(connect, kv, node, space):

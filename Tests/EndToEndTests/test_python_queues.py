@@ -6,18 +6,7 @@ import pytest
 
 import kvd
 from node import until
-from python_client import APIS, Proxy, Synchronous, address, background, clients
-
-
-@pytest.fixture(params=APIS)
-def connect(request):
-    with clients(request.param) as connect:
-        yield connect
-
-
-@pytest.fixture
-def kv(connect, node):
-    return connect(address(node))
+from python_client import Proxy, Synchronous, background
 
 
 @pytest.fixture

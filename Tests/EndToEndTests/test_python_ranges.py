@@ -1,20 +1,13 @@
 """Ranges, counts, deletions and the end of a log in the Python library, with both APIs."""
 
 import re
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 import kvd
 from node import Node, until
-from python_client import APIS, Proxy, address, clients
-
-
-@pytest.fixture(params=APIS)
-def connect(request: pytest.FixtureRequest) -> Iterator[Any]:
-    with clients(request.param) as connect:
-        yield connect
+from python_client import Proxy, address
 
 
 @pytest.fixture
