@@ -56,6 +56,7 @@ private struct FakeContext: TaskContext, ~Copyable {
     _ result: OperationResult, on target: RequestTarget, inBatchOf client: ConnectionID, since start: UInt64
   ) {}
 
+  mutating func finish(_ target: ReplyTarget, _ result: OperationResult, pin: Pin, fields: String) {}
   mutating func setHeld(_ isHeld: Bool, _ client: ConnectionID) {}
   var mayPostpone: Bool { true }
 
