@@ -21,6 +21,17 @@ extension UringBackend {
     }
   }
 
+  /// Interrupts a long multishot receive. Otherwise a fast sender's bodies would each arrive whole within one turn, and
+  /// the owner could never pace them.
+  @inline(never)
+  mutating func continueBurst(_ slot: UnsafeMutablePointer<Slot>, _ index: UInt32, _ count: Int) {
+    burstBytes += count
+    guard burstBytes >= common.options.fillBytes, slot.pointee.flags.contains(.multishot) else { return }
+    burstBytes = 0
+    slot.pointee.flags.insert(.takesOne)
+    if slot.pointee.flags.contains(.receiving), !slot.pointee.flags.contains(.cancelled) { cancelReceive(slot, index) }
+  }
+
   /// Tells the kernel to stop the receive it has of this socket.
   func cancelReceive(_ slot: UnsafeMutablePointer<Slot>, _ index: UInt32) {
     slot.pointee.flags.insert(.cancelled)

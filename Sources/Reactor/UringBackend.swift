@@ -25,6 +25,8 @@ struct UringBackend: ~Copyable {
   let datagrams: UnsafeMutablePointer<UnsafeMutablePointer<DatagramBuffers>?>
   /// The first of the slots to begin receiving from when the next turn starts, plus one; chained by `Slot.next`.
   var firstToReceive: UInt32 = 0
+  /// Bytes received since a receive last emptied its socket.
+  var burstBytes: Int = 0
   /// The slots of the quiet sends that aren't known to be done.
   let quiet: UnsafeMutablePointer<UInt32>
   var quietCount = 0
@@ -231,6 +233,7 @@ struct UringBackend: ~Copyable {
         common.events.append(
           .received, slot, index, bytes: UnsafePointer(buffers.pointee.buffer(id)),
           length: UInt32(bitPattern: result))
+        if flags & IORING_CQE_F_SOCK_NONEMPTY == 0 { burstBytes = 0 } else { continueBurst(slot, index, Int(result)) }
       }
     }
     if result <= 0 { receiveEnded(slot, index, -result) }
