@@ -9,7 +9,8 @@ extension Checks {
     await expectError(matching: isLoss) {
       try await map.lock("stolen", ttl: .seconds(2)).withLock { _ in
         try await map.update("stolen", to: "thief")
-        try await Task.sleep(for: .seconds(30))
+        await untilCancelled()
+        try Task.checkCancellation()
       }
     }
     expect(try await map["stolen"] == "thief")

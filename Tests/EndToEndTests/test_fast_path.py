@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from http1 import request
-from test_access import READER, WRITER, Files, bearer
+from token_files import READER, WRITER, Files, bearer
 
 VARYING = ("date", "etag", "location", "content-length")
 

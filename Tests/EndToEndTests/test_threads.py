@@ -11,7 +11,7 @@ from certificates import Authority, https, metrics
 from http1 import request
 from node import run_kvd, until
 from streams import Events, nodes
-from test_access import ADMIN, READER, WRITER, Files, bearer
+from token_files import ADMIN, READER, WRITER, Files, bearer
 
 STRESS = ("--cores", "8", "--threads", "stress")
 

@@ -293,7 +293,7 @@ struct CoreJobTests {
       #expect(node.ask("POST", "/v1/maps/users\(query)", body: "{}").status == 400, "\(query)")
     }
     for body in [
-      "", "[]", "{\"x\":1}", "{\"status\":421}", "{\"status\":0}", "{\"status\":403,\"value\":1}", "{\"ttl\":\"x\"}",
+      "", "[]", "{\"x\":1}", "{\"status\":600}", "{\"status\":0}", "{\"status\":403,\"value\":1}", "{\"ttl\":\"x\"}",
       "{\"reply\":\"%\",\"base64\":true}",
     ] {
       #expect(node.ask("POST", "/v1/maps/users?done=1-1-1", body: body).status == 400, "\(body)")

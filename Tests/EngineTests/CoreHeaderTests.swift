@@ -18,9 +18,12 @@ struct CoreHeaderTests {
       let json = "Content-Type: application/merge-patch+json"
       #expect(node.ask("PUT", path, body: "{}").status == 201)
       for (field, status) in fields {
-        // More than once, so that no head is taken for one that was seen before.
-        for _ in 0..<5 { #expect(node.ask("PUT", path, field, body: "56789").status == status) }
-        #expect(node.ask("PUT", path, [field], [UInt8](repeating: 7, count: 40_000)).status == status)
+        // A PUT stores the encoding.
+        if !field.hasPrefix("Content-Encoding") {
+          // More than once, so that no head is taken for one that was seen before.
+          for _ in 0..<5 { #expect(node.ask("PUT", path, field, body: "56789").status == status) }
+          #expect(node.ask("PUT", path, [field], [UInt8](repeating: 7, count: 40_000)).status == status)
+        }
         #expect(node.ask("POST", path + "?op=append", field, body: "5").status == status)
         #expect(node.ask("PATCH", path, field, json, body: "{\"a\":1}").status == status)
         #expect(node.ask("DELETE", path, field).status == status)
@@ -29,7 +32,7 @@ struct CoreHeaderTests {
         #expect(node.ask("GET", path, field).text == "{}")
       }
     }
-    let coded = node.ask("PUT", "/k", "Content-Encoding: gzip", body: "1")
+    let coded = node.ask("POST", "/k?op=append", "Content-Encoding: gzip", body: "1")
     #expect(coded["accept-encoding"] == "identity" && coded["accept-patch"] == nil)
     node.checkAtRest()
   }
