@@ -13,7 +13,7 @@ package struct BurstLimit {
   /// The connections and tasks that continue once it is below the limit.
   package var waiting: [CoreLedger.Owner] = []
 
-  private static var operations: Int { 768 }
+  private static var operations: Int { 576 }
   private static var longestPause: UInt64 { 10_000_000 }
 
   /// Whether clients that add many pending operations must wait.

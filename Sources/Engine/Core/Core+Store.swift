@@ -15,7 +15,7 @@ extension Core {
       }
       // A replicated store also sends its removals in this turn.
       shard.turn.hasMaintenance =
-        shard.store.maintain(now: wall, budget: shard.isReplicated ? 128 << 10 : 256 << 10)
+        shard.store.maintain(now: wall, budget: shard.isReplicated ? 80 << 10 : 256 << 10)
         || shard.store.compactIfIdle(now: wall)
       if shard.turn.hasMaintenance { shard.turn.budget.exhaust() }
     }

@@ -33,7 +33,7 @@ package struct CoreConfiguration {
   /// Bytes that an empty outbox keeps at most.
   package var outboxBytes: Int = 4 << 20
   /// The size of the `TurnBudget`.
-  package var turnBudget: Int = 256 << 10
+  package var turnBudget: Int = 192 << 10
   /// The sizes at which the store splits its structures.
   package var storeGeometry = StoreGeometry.standard
   /// A random number drawn at start: the node's identity.
