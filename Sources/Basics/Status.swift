@@ -29,7 +29,7 @@ package struct Status: Equatable, BitwiseCopyable {
   @inline(__always) static var unsupportedType: Status { Status(rawValue: 415) }
   @inline(__always) package static var badRange: Status { Status(rawValue: 416) }
   @inline(__always) package static var wrongOwner: Status { Status(rawValue: 421) }
-  @inline(__always) static var keyReused: Status { Status(rawValue: 422) }
+  @inline(__always) package static var keyReused: Status { Status(rawValue: 422) }
   @inline(__always) package static var tooManyRequests: Status { Status(rawValue: 429) }
   @inline(__always) static var fieldTooLarge: Status { Status(rawValue: 431) }
   @inline(__always) package static var internalError: Status { Status(rawValue: 500) }

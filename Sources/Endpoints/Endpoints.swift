@@ -7,7 +7,7 @@ extension Endpoint {
   /// Every resource of the API beside keys and maps.
   static let table = EndpointTable([
     .status, .live, .ready, .health, .metrics, .batch, .cluster, .ring, .lost, .recover, .watch, .session,
-    .snapshot, .maps, .logs, .usage, .logLevel, .top,
+    .snapshot, .maps, .logs, .usage, .logLevel, .top, .frames,
   ])
 }
 
@@ -43,6 +43,12 @@ extension Endpoint {
   fileprivate static let logLevel = Endpoint(path: "v1/log-level", route: .status, takesBoth: true) {
     (core, request) throws(Problem) in
     try LogLevelTask(request, &core).start(&core)
+  }
+
+  /// HELLO carries the token.
+  fileprivate static let frames: Endpoint = Endpoint(path: "v1/frames", route: .other, isOpen: true) {
+    (core, request) throws(Problem) in
+    try UpgradeTask(request).start(&core)
   }
 
   fileprivate static let batch = Endpoint(

@@ -82,6 +82,8 @@ package enum Feature: CaseIterable, Sendable {
   case queues
   /// The map settings `lease`, `read` and `cache-control`, stored encodings, and further results between nodes.
   case leases, standardHTTP
+  /// Acknowledged results are freed, and relayed writes carry their client's `KeyRate`.
+  case sessions
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -96,6 +98,7 @@ package enum Feature: CaseIterable, Sendable {
     case .overdrafts, .readReports, .mapMemory, .syncedWrites, .snapshotRanges: 3
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory, .activity: 3
     case .writeFloor, .eligibleCopies, .diskSets, .rangeQueries, .reclaimedNames, .queues, .leases, .standardHTTP: 4
+    case .sessions: 4
     }
   }
 }

@@ -16,7 +16,7 @@ import struct Engine.Core
   ]
 
   static let otherCatchers: [Violation.Invariant] = [
-    .returnsMemory, .completeListings, .deliversMessages, .oneWorkerAtATime, .mutualExclusion,
+    .returnsMemory, .completeListings, .deliversMessages, .oneWorkerAtATime, .mutualExclusion, .appliesOnce,
   ]
 
   @Test(
@@ -31,6 +31,16 @@ import struct Engine.Core
     world.drainQueue(run)
     #expect(world.checker.violation?.invariant == invariant)
     #expect(mutation != nil || run.queues.acknowledgedAt.count > 10)
+  }
+
+  @Test(
+    "planted bugs in retries and deltas are caught",
+    arguments: [(nil, nil), (.ignoresSessionFloors, .appliesOnce)] as [(ReplicationMutation?, Violation.Invariant?)])
+  func retries(_ mutation: ReplicationMutation?, _ invariant: Violation.Invariant?) {
+    var (world, run): (World, MixedRun) = cluster([.retries], mutation)
+    world.advance(20_000)
+    #expect(world.checker.violation?.invariant == invariant)
+    #expect(mutation != nil || run.retries.confirmed.count > 10 && run.retries.lateDuplicates > 5)
   }
 
   @Test("a listing that lacks a confirmed key is caught")

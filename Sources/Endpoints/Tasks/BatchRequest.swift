@@ -26,7 +26,10 @@ struct BatchRequest {
   /// With an idempotency key, the number of writes by partition.
   private var writeCounts: [PartitionID: Int] = [:]
 
-  var isComplete: Bool { reader == nil }
+  private var binary: BinaryBatch?
+
+  var isBinary: Bool { binary != nil }
+  var isComplete: Bool { binary?.isAtEnd ?? (reader == nil) }
 
   /// The operations that one turn reads or submits.
   static func sliceCount(_ context: inout some TaskHost) -> Int {
@@ -35,16 +38,23 @@ struct BatchRequest {
 
   /// Reads the head and the first slice.
   init(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
+    binary = BinaryBatch(request)
     try readHead(request, &context)
-    reader = try operations(in: context.turn.scratch.plainJSON(request.body))
-    items.reserveCapacity(min(request.body.count / 24, 128))
+    if isBinary {
+      guard !isAtomic else { throw Problem(.invalid, "An atomic batch must be sent as JSON.") }
+      try binary!.validate(limit: context.limits.batchOperations)
+    } else {
+      reader = try operations(in: context.turn.scratch.plainJSON(request.body))
+    }
+    items.reserveCapacity(binary?.count ?? min(request.body.count / 24, 128))
     try readSlice(from: request.entry.connection, &context)
   }
 
   /// Copies what `readSlice` needs in later turns.
   mutating func copyText(to memory: inout Scratch) {
-    guard let text: UnsafeRawBufferPointer = reader?.bytes else { return }
-    reader!.move(to: memory.copy(text))
+    guard !isComplete else { return }
+    binary?.copyBytes(to: &memory)
+    if let text: UnsafeRawBufferPointer = reader?.bytes { reader!.move(to: memory.copy(text)) }
     common.idempotencyKey = memory.copy(common.idempotencyKey)
   }
 
@@ -52,14 +62,43 @@ struct BatchRequest {
   mutating func readSlice(from connection: UnsafeMutablePointer<Connection>, _ context: inout some TaskHost)
     throws(Problem)
   {
-    guard var reader = self.reader.take() else { return }
-    let body: UnsafeRawBufferPointer = reader.bytes
+    guard !isComplete else { return }
     let (start, end): (Int, Int) = (items.count, items.count + Self.sliceCount(&context))
     var options = OperationOptions()
     if !isAtomic {
       (options.concern, options.readLevel, options.timeout) = (common.concern, common.readLevel, common.timeout)
       options.sync = common.sync
     }
+    if isBinary {
+      try readBinary(upTo: end, options, from: connection, &context)
+    } else {
+      try readJSON(upTo: end, options, from: connection, &context)
+    }
+    if isAtomic {
+      if isComplete, !items.isEmpty {
+        atomic = try combine(&context)
+        let now: UInt64 = context.monotonicMilliseconds
+        if context.cluster.permits(.sessions) {
+          atomic!.options.keyRate = context.connections.keyRates.rate(
+            of: common.idempotencyKey, from: connection.pointee.address, now: now)
+        }
+      }
+    } else if !common.idempotencyKey.isEmpty {
+      try nameWrites(from: start, of: connection, &context)
+    }
+    guard isComplete else { return }
+    context.shard.sample(items.count) { index in
+      guard items[index].problem == nil else { return nil }
+      return withUnsafePointer(to: items[index].operation) { SampledRequest($0, on: connection) }
+    }
+  }
+
+  private mutating func readJSON(
+    upTo end: Int, _ options: OperationOptions, from connection: UnsafeMutablePointer<Connection>,
+    _ context: inout some TaskHost
+  ) throws(Problem) {
+    var reader: JSONObjectReader = self.reader.take()!
+    let body: UnsafeRawBufferPointer = reader.bytes
     let (limits, access) = (context.limits, context.connections.access)
     let blank = Item(operation: Operation(kind: .get, key: KeyRef(UnsafeRawBufferPointer(start: nil, count: 0))))
     while items.count < end {
@@ -82,16 +121,43 @@ struct BatchRequest {
       }
     }
     if items.count == end { self.reader = reader }
-    if isAtomic {
-      if isComplete, !items.isEmpty { atomic = try combine(&context) }
-    } else if !common.idempotencyKey.isEmpty {
-      try nameWrites(from: start, &context)
+  }
+
+  private mutating func readBinary(
+    upTo end: Int, _ options: OperationOptions, from connection: UnsafeMutablePointer<Connection>,
+    _ context: inout some TaskHost
+  ) throws(Problem) {
+    var batch: BinaryBatch = binary!
+    if !batch.map.isEmpty { try context.shard.checkMapName(batch.map.bytes) }
+    try context.connections.access.check(connection, batch.kind.role, batch.map)
+    let isDefault: Bool = batch.map.isEmpty || batch.map.equals("default")
+    let map: UnsafeRawBufferPointer =
+      isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : context.maps.marked(batch.map)
+    var template: Operation = Operation(kind: batch.kind, key: KeyRef(map: map, key: context.turn.scratch.copy([0])))
+    (template.options, template.contentType) = (options, batch.contentType)
+    template.options.timeToLive = batch.timeToLive ?? 0
+    if batch.timeToLive == 0, context.maps.settings(of: map).timeToLive > 0 {
+      guard context.cluster.permits(.bounds) else { throw .needs(.bounds) }
+      template.options.bounds = FrameBounds()
+      template.options.bounds!.isLasting = true
     }
-    guard isComplete else { return }
-    context.shard.sample(items.count) { index in
-      guard items[index].problem == nil else { return nil }
-      return withUnsafePointer(to: items[index].operation) { SampledRequest($0, on: connection) }
+    template.hasOptions =
+      batch.timeToLive != nil || options.concern != .majority || options.readLevel != .local || options.timeout > 0
+      || options.sync != .inherited
+    if template.hasOptions { try template.validate() }
+    if !isDefault { context.maps.noteCheck(map, &template) }
+    if context.maps.affectsReads { context.maps.raiseReadLevel(of: &template) }
+    let keyLimit: Int = context.limits.key
+    while items.count < end, !batch.isAtEnd {
+      let (key, value): (UnsafeRawBufferPointer, UnsafeRawBufferPointer) = batch.next()
+      let problem: Problem? =
+        key.isEmpty ? .frameKeyEmpty : key.count > keyLimit ? .keyTooLong : key.bytes.isUTF8 ? nil : .frameKeyNotText
+      if problem == nil {
+        (template.key, template.body) = (isDefault ? KeyRef(key) : KeyRef(map: map, key: key), value)
+      }
+      items.append(Item(operation: template, problem: problem))
     }
+    binary = batch
   }
 
   /// One of the keys, if all valid operations are in the same map.
@@ -113,6 +179,7 @@ struct BatchRequest {
     }
     var operation = Operation(kind: .put, key: KeyRef(UnsafeRawBufferPointer(start: request.bytes, count: 1)))
     try context.readQuery(head, request.bytes) { (context, name, value) throws(Problem) in
+      if try binary?.read(parameter: name, value) == true { return }
       if name.equals("atomic") {
         guard let flag = value.asBoolean else { throw Problem(.invalid, "atomic must be true or false.") }
         isAtomic = flag
@@ -190,13 +257,29 @@ struct BatchRequest {
 
   /// Gives each write an idempotency key of its own, so that a batch can be repeated after only a part of it was
   /// executed. The key is the batch's, a character that no header field can have, and the write's index.
-  private mutating func nameWrites(from start: Int, _ context: inout some TaskHost) throws(Problem) {
+  private mutating func nameWrites(
+    from start: Int, of client: UnsafeMutablePointer<Connection>, _ context: inout some TaskHost
+  ) throws(Problem) {
     let (key, most) = (common.idempotencyKey, context.limits.idempotencyKeys)
     guard key.count + 7 <= context.limits.idempotencyKey else { throw .idempotencyKeyTooLong }
+    let isOrdinary: Bool = SessionKey(key) == nil
+    let (isMetered, now): (Bool, UInt64) = (
+      isOrdinary && context.cluster.permits(.sessions), context.monotonicMilliseconds
+    )
+    let stride: Int = key.count + 1 + Text.maximumDecimal
+    let names: UnsafeMutablePointer<UInt8> = context.turn.scratch.take((items.count - start + 1) * stride)
+      .assumingMemoryBound(to: UInt8.self)
     for index in start..<items.count where items[index].operation.kind.isWrite && items[index].problem == nil {
-      writeCounts[items[index].operation.key.partition, default: 0] += 1
-      items[index].operation.options.idempotencyKey = context.turn.scratch.copy(
-        [UInt8](key) + [0x1F] + String(index).utf8)
+      if isOrdinary { writeCounts[items[index].operation.key.partition, default: 0] += 1 }
+      if isMetered {
+        items[index].operation.options.keyRate = context.connections.keyRates.rate(
+          of: key, from: client.pointee.address, now: now)
+      }
+      let name: UnsafeMutablePointer<UInt8> = names + (index - start) * stride
+      copyBytes(name, key.baseAddress!, key.count)
+      name[key.count] = 0x1F
+      let count: Int = key.count + 1 + Text.writeDecimal(UInt64(index), to: name + key.count + 1)
+      items[index].operation.options.idempotencyKey = UnsafeRawBufferPointer(start: name, count: count)
       items[index].operation.hasOptions = true
       Fingerprint.assign(to: &items[index].operation)
     }

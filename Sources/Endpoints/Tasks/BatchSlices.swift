@@ -101,7 +101,7 @@ final class BatchResponse: RequestTask {
     context.state.batchResponses.removeFirst()
     if let next: UInt32 = context.state.batchResponses.first { context.tasks.wake(next) }
     var result: OperationResult = OperationResult(status: .ok)
-    result.contentType = RecordContentType(code: ContentType.json)
+    result.contentType = results.contentType
     result.value = UnsafeRawBufferPointer(block.take()!)
     batch.finish(block: result, in: batch.reservation!.pool, &context)
   }

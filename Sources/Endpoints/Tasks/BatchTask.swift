@@ -54,11 +54,11 @@ final class BatchTask: HTTPTask, RequestTask {
     readsValues = request.items.contains { !$0.operation.kind.isWrite || $0.operation.kind == .touch }
     map = RequestTarget(mapOf: request.keyInCommonMap)
     isAtomic = request.atomic != nil
-    results = BatchResults(count: isAtomic ? 0 : request.items.count)
+    results = BatchResults(count: isAtomic ? 0 : request.items.count, isBinary: request.isBinary)
     byteLimits = (context.limits.batchAnswer, context.limits.collectedBytes)
     if let atomic = request.atomic { request.items = [BatchRequest.Item(operation: atomic)] }
     guard !request.items.isEmpty else {
-      finish(results.finish(context.configuration), &context)
+      respond(results.finish(context.configuration), &context)
       return 0
     }
     let granted: Int = reservation!.bytes
@@ -192,7 +192,7 @@ final class BatchTask: HTTPTask, RequestTask {
 
   private func respond(_ response: consuming [UInt8], _ context: inout some TaskHost) {
     if readsValues { context.connections.memory.recordBatch(body: bodyBytes, response: response.count) }
-    finish(response, &context)
+    finish(response, contentType: results.contentType, &context)
   }
 }
 

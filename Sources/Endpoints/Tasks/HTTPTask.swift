@@ -106,11 +106,12 @@ extension RequestTask where Self: HTTPTask {
 
   /// Responds with a body.
   func finish(
-    _ body: consuming [UInt8], contentType: UInt8 = ContentType.json, staleness: Staleness = .none,
+    _ body: consuming [UInt8], contentType: RecordContentType = RecordContentType(code: ContentType.json),
+    staleness: Staleness = .none,
     _ context: inout some TaskHost
   ) {
     var result = OperationResult(status: .ok)
-    result.contentType = RecordContentType(code: contentType)
+    result.contentType = contentType
     result.staleness = staleness
     guard let pool = reservation?.pool, body.count > Limits.largeValue else {
       return body.withUnsafeBytes {

@@ -45,7 +45,7 @@ final class MetricsTask: HTTPTask, RequestTask {
     case .metrics:
       let external = context.configuration.externalMetrics?() ?? ""
       let text = sum.metricsText(context.report) + sum.maps.text(prefixes: prefixes)
-      finish(text + external.utf8, contentType: ContentType.metrics, &context)
+      finish(text + external.utf8, contentType: RecordContentType(code: ContentType.metrics), &context)
     case .cluster(let showsData): finish(sum.clusterText(context.report, showsData: showsData), &context)
     }
   }

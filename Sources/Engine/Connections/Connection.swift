@@ -98,9 +98,10 @@ package struct Connection {
   var lent: UnsafeMutableRawPointer?
   /// That staged value, if it was given up meanwhile.
   var orphan: UnsafeMutablePointer<StagedValue>?
-  /// When it was accepted (monotonic milliseconds), and from where.
+  /// When it was accepted (monotonic milliseconds).
   var openedAt: UInt64
-  var address = PeerAddress.none
+  /// The address of its client.
+  package var address = PeerAddress.none
 
   /// The state of the frame protocol; nil for HTTP.
   @inline(__always) var peer: UnsafeMutablePointer<PeerState>? {
@@ -118,6 +119,15 @@ package struct Connection {
     var connection = Connection(id: ConnectionID(index: 0, generation: 0), now: 0)
     connection.state = .free
     return connection
+  }
+
+  /// Makes an accepted connection speak frames, starting with HELLO.
+  package mutating func acceptFrames(isOnHTTPPort: Bool = false) {
+    let peer: UnsafeMutablePointer<PeerState> = .allocate(capacity: 1)
+    peer.initialize(to: PeerState())
+    (peer.pointee.isAccepted, peer.pointee.isOnHTTPPort) = (true, isOnHTTPPort)
+    client = .frames(peer)
+    forgetCredential()
   }
 
   /// What its client has shown is good no more.

@@ -30,6 +30,8 @@ package struct Connections: ~Copyable {
   var hasTurnsDue: Bool = false
   /// What pipelines and batches may have in flight.
   package var bursts: BurstLimit = BurstLimit()
+  /// The rates at which clients send idempotency keys.
+  package var keyRates: KeyRateMeter = KeyRateMeter()
   /// When connections are next checked for timeouts (monotonic milliseconds).
   var nextSweep = UInt64.max
   /// Bytes of bodies being collected in memory, over all connections.

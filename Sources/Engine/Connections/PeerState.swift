@@ -17,6 +17,8 @@ struct PeerState {
   var link = -1
   /// The other side opened it.
   var isAccepted = false
+  /// Whether it was upgraded from HTTP, which only clients may do.
+  var isOnHTTPPort: Bool = false
   /// A link of this node has used it all the same.
   var wasShared = false
   /// The other side is a node: what it relays is executed here or nowhere.

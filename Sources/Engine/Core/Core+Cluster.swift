@@ -13,6 +13,7 @@ extension Core {
     endpoints.viewChanged(from: shard.cluster.view, to: view, now: monotonic)
     shard.cluster.view = view
     shard.cluster.hasExactFingerprints = shard.cluster.permits(.exactFingerprints)
+    keyspace.results.sessions.freesResults = shard.cluster.view?.topology?.permits(.sessions) ?? true
     shard.store.isEvictionVetoed = !view.withoutEviction.isEmpty
     shard.cluster.isLeaving = view.isLeaving
     shard.journalState.isUnexpectedlyAlone = view.isUnexpectedlyAlone

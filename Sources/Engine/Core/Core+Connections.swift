@@ -11,7 +11,10 @@ extension Core {
   ) {
     let connection = occupy(id)
     connection.pointee.address = address
-    if isPeer { becomePeer(connection) }
+    if isPeer {
+      connection.pointee.acceptFrames()
+      connections.enter(connection, .head, &shard)
+    }
     if isShuttingDown, isPeer || !shutdown.servesNewClients {
       fail(connection, .goingDown, route: .other)
     } else if !isInternal, isBeyondLimit || connections.open > limits.connections {

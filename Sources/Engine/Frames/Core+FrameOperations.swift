@@ -63,7 +63,7 @@ extension Core {
     let isRare = view.conditions != 0 || record.hasExpiry || view.operationByte == OperationKind.increment.rawValue
     let isExpiringPut = isRare && view.conditions == 0 && view.operationByte == OperationKind.put.rawValue
     // Its terms lie in scratch memory, which lasts for a batch.
-    if isRare, !isExpiringPut, !isRepeatablePut(view, record) { runBatch() }
+    if isRare, !isExpiringPut, !isRepeatablePut(view) { runBatch() }
     let operation = frames.operations + frames.count
     let entry = frames.entries + frames.count
     entry.initialize(
@@ -80,14 +80,15 @@ extension Core {
       if frame.isForwarded { operation.pointee.source = slot(of: peer) }
       if operation.pointee.key.isCached { try admitCached(view, frame, peer, operation) }
       if isRare {
-        if isRepeatablePut(view, record), !operation.pointee.hasOptions {
-          try prepareRepeatable(view, operation)
+        if isRepeatablePut(view), !operation.pointee.hasOptions {
+          try prepareRepeatable(view, record, operation)
         } else {
           try keyspace.decodeOptions(view, record, operation, &shard)
           // What another node relays has passed its checks, which may be those of an older version.
           if !frame.isForwarded { try operation.pointee.validate() }
           operation.pointee.options.isExpiringPut = isExpiringPut && !operation.pointee.options.isChecked
         }
+        if !frame.isForwarded { connections.meterKey(of: operation, from: connection, shard) }
       }
     } catch {
       return refuse(operation: operation, entry.pointee, error)

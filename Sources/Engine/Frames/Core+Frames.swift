@@ -4,15 +4,6 @@ import Wire
 
 // From received bytes to frames, and what is done with each.
 extension Core {
-  /// Makes an accepted connection one that speaks frames.
-  mutating func becomePeer(_ connection: UnsafeMutablePointer<Connection>) {
-    let peer = UnsafeMutablePointer<PeerState>.allocate(capacity: 1)
-    peer.initialize(to: PeerState())
-    peer.pointee.isAccepted = true
-    connection.pointee.client = .frames(peer)
-    connections.enter(connection, .head, &shard)
-  }
-
   /// The connection is gone.
   mutating func freePeer(_ connection: UnsafeMutablePointer<Connection>) {
     guard let peer = connection.pointee.peer else { return }
@@ -349,6 +340,7 @@ extension Core {
     }
     guard hello.sender != .none, hello.sender != shard.cluster.node else { return refuse(connection, .role) }
     let isNode = hello.role == .peer
+    if isNode, peer.pointee.isOnHTTPPort { return refuse(connection, .role) }
     guard hello.cluster == shard.cluster.id || (hello.cluster == .none && !isNode) else {
       return refuse(connection, .cluster)
     }

@@ -1,27 +1,28 @@
 import Basics
 import Wire
 
-// Puts that have an idempotency key and no other terms, as the client library sends them. As plain ones they are run in
+// Puts that have an idempotency key and no conditions, as the client library sends them. As plain ones they are run in
 // a batch, and have a short way: it stores, remembers the result and answers. Whatever isn't as usual takes the long
 // way; nothing was changed by then.
 extension Core {
   /// Whether an operation is such a put.
   @inline(__always)
-  func isRepeatablePut(_ view: OperationView, _ record: RecordView) -> Bool {
+  func isRepeatablePut(_ view: OperationView) -> Bool {
     view.conditions == OperationLayout.idempotencyCondition && view.operationByte == OperationKind.put.rawValue
-      && !record.hasExpiry
   }
 
   /// Reads its key.
   @inline(never)
   func prepareRepeatable(
-    _ view: OperationView, _ operation: UnsafeMutablePointer<Operation>
+    _ view: OperationView, _ record: RecordView, _ operation: UnsafeMutablePointer<Operation>
   ) throws(Problem) {
     let key = view.idempotencyKey
     guard key.count <= limits.idempotencyKey else { throw .idempotencyKeyTooLong }
     operation.pointee.hasOptions = true
     operation.pointee.options = frames.noOptions.pointee
     operation.pointee.options.idempotencyKey = key
+    operation.pointee.options.keyRate = view.keyRate
+    operation.pointee.options.timeToLive = record.expiry
     guard key.count > 0 else { return }
     operation.pointee.options.isRepeatablePut = true
     operation.pointee.options.idempotencyHash = keyspace.results.hash(key)
@@ -41,7 +42,7 @@ extension Core {
     let hash = operation.pointee.options.idempotencyHash
     let isUsual =
       !isLogged && fetch.pointee.partition != nil && entry.pointee.connection.pointee.state == .open
-      && shard.cluster.hasExactFingerprints && keyspace.hasCapacityForResult(in: partition, shard)
+      && shard.cluster.hasExactFingerprints && keyspace.admitsResult(of: operation, shard)
       && !keyspace.results.has(operation.pointee.options.idempotencyKey, hash, partition)
     let body = operation.pointee.body
     let bodyHash = isUsual ? xxh3(body.baseAddress, count: body.count, seed: 0) : 0

@@ -81,6 +81,12 @@ extension ReplyWriter {
       body = mortal(body, result.timeToLive, &shard)
     }
     var revision = result.hasRevision ? result.revision : FrameRevision.absent
+    if kind == .sentence, !result.hasRevision, let peer = connection.pointee.peer, !peer.pointee.isNode,
+      peer.pointee.version >= 5
+    {
+      revision = Revision(
+        partition: PartitionID(0), epoch: Epoch(UInt32(ErrorCode(result.status, body).rawValue)), offset: .none)
+    }
     if result.form == .currentRecord, !connection.pointee.peer.unsafelyUnwrapped.pointee.isNode {
       revision = RecordView(body.baseAddress.unsafelyUnwrapped).revision(in: revision.partition)
     }

@@ -65,6 +65,7 @@ extension Core {
       if operation.pointee.kind == .send { return dispatchSend(connection, head, bytes, body) }
       if operation.pointee.isWaitingWrite { return dispatchTask(head, bytes, body) }
       Fingerprint.assign(to: operation)
+      connections.meterKey(of: operation, from: connection, shard)
     }
     if head.pointee.hasRange || keyspace.maps.affectsReads {
       keyspace.maps.raiseReadLevel(of: operation)
@@ -193,6 +194,8 @@ extension Core {
       let link = place.link,
       let member = shard.cluster.view?.topology?.member(links[link].pointee.node), member.http != .none
     else { return nil }
+    // The location has no query, which may be where the key is.
+    if request.pointee.path.suffix(2).elementsEqual("/_".utf8) { return nil }
     let scheme = request.pointee.connection.pointee.isEncrypted ? "https" : "http"
     let location = Array("\(scheme)://\(member.clientHTTP)".utf8) + request.pointee.path
     guard location.count <= ResponseHead.maximumLocation else { return nil }

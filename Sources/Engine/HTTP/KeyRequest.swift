@@ -32,7 +32,7 @@ package enum KeyRequest {
     if map.isEmpty && !head.pointee.pathHasEscapes && key.count > 0 && key.count <= shard.limits.key {
       operation.pointee.key = KeyRef(key)
     } else {
-      operation.pointee.key = try decodeKey(map: map, key: key, head, operation, maps, &shard)
+      operation.pointee.key = try decodeKey(map: map, key: key, head, bytes, operation, maps, &shard)
     }
     if RequestHead.isPresent(head.pointee.ifMatch) || RequestHead.isPresent(head.pointee.ifNoneMatch)
       || RequestHead.isPresent(head.pointee.idempotencyKey) || head.pointee.wantsOld
@@ -61,25 +61,34 @@ package enum KeyRequest {
   @inline(never)
   private static func decodeKey(
     map: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer, _ head: UnsafePointer<RequestHead>,
+    _ bytes: UnsafePointer<UInt8>,
     _ operation: UnsafeMutablePointer<Operation>, _ maps: borrowing MapTable, _ shard: inout Shard
   ) throws(Problem) -> KeyRef {
     if map.count > min(200, shard.limits.mapName) || !isWord(map, before: key) { try shard.checkMapName(map.bytes) }
     let isDefault = map.isEmpty || map.equals("default")
     let mapCount = isDefault ? 0 : map.count
+    var (key, hasEscapes, isASCII): (UnsafeRawBufferPointer, Bool, Bool) = (
+      key, head.pointee.pathHasEscapes, !head.pointee.pathHasEscapes
+    )
+    if key.count == 1, key[0] == UInt8(ascii: "_"),
+      let named: UnsafeRawBufferPointer = try shard.keyInQuery(head, bytes)
+    {
+      (key, hasEscapes, isASCII) = (named, false, false)
+    }
     guard key.count > 0 else { throw .keyEmpty }
     guard key.count <= shard.limits.key * 3 else { throw .keyTooLong }
     let buffer = shard.turn.scratch.take(mapCount + key.count)
     if mapCount > 0 { copyBytes(buffer, map.baseAddress!, mapCount) }
     let text = (buffer + mapCount).assumingMemoryBound(to: UInt8.self)
     var count = key.count
-    if head.pointee.pathHasEscapes {
+    if hasEscapes {
       count = Text.decodePercent(key.baseAddress!.assumingMemoryBound(to: UInt8.self), key.count, into: text)
     } else {
       copyValue(text, key.baseAddress!, count)
     }
     guard count >= 0 else { throw .badEscape }
     guard count <= shard.limits.key else { throw .keyTooLong }
-    guard !head.pointee.pathHasEscapes || Text.isUTF8(text, count) else { throw .keyNotText }
+    guard isASCII || Text.isUTF8(text, count) else { throw .keyNotText }
     let decoded = UnsafeRawBufferPointer(start: text, count: count)
     let name = UnsafeRawBufferPointer(start: buffer, count: mapCount)
     guard maps.hasModes else {
@@ -99,7 +108,8 @@ package enum KeyRequest {
     return Text.findNonWord(name, map.count &+ 1 &+ key.count) == map.count
   }
 
-  static func contentType(_ text: UnsafeRawBufferPointer) throws(Problem) -> RecordContentType {
+  /// Validates and encodes a Content-Type.
+  package static func contentType(_ text: UnsafeRawBufferPointer) throws(Problem) -> RecordContentType {
     guard text.count <= ContentType.maximumCount else { throw .contentTypeTooLong }
     guard let base = text.baseAddress, text.count > 0 else { return RecordContentType() }
     let code = ContentType.code(base.assumingMemoryBound(to: UInt8.self), text.count)
@@ -240,6 +250,10 @@ package enum KeyRequest {
       words.hasDelta = true
     } else if name.equals("min") || name.equals("max") || name.equals("renew") {
       try read(bound: name, value, operation, &shard)
+    } else if name.equals("key") {
+      guard value.elementsEqual(operation.pointee.key.name) else {
+        throw Problem(.invalid, "key requires the path /v1/maps/{map}/_.")
+      }
     } else if name.equals("wait") {
       guard shard.cluster.permits(.messages) else { throw .needs(.messages) }
       words.wait = try KeyRequest.readWait(value)
@@ -412,7 +426,7 @@ extension RequestHead {
 }
 
 extension Problem {
-  static var badTimeToLive: Problem {
+  package static var badTimeToLive: Problem {
     Problem(
       .invalid, "ttl and touch must be positive durations such as 500ms, 30s, 5m, 1h or 2d; a plain number is seconds.")
   }

@@ -82,6 +82,16 @@ extension Shard {
     while let (name, value) = try query.next(&turn) { try body(&self, name, value) }
   }
 
+  /// The parameter `key`, for keys that proxies would change in a path.
+  @inline(never)
+  mutating func keyInQuery(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) throws(Problem)
+    -> UnsafeRawBufferPointer?
+  {
+    var key: UnsafeRawBufferPointer?
+    try readQuery(head, bytes) { _, name, value in if name.equals("key") { key = value } }
+    return key
+  }
+
   /// Reads the query of a request that changes settings.
   mutating func readSyncMode(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) throws(Problem)
     -> SyncMode

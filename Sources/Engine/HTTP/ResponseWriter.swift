@@ -187,7 +187,9 @@ extension ResponseWriter {
     let count = isFixed ? given.count : min(given.count, 300)
     // The message is short enough to fit in a page after the head, even when escaped.
     withUnsafeTemporaryAllocation(byteCount: ProblemDetails.maximumCount(detail: count), alignment: 8) { buffer in
-      let bodyCount = ProblemDetails.write(status, detail: text, count, into: buffer.baseAddress!)
+      let code: ErrorCode = ErrorCode(result.status, UnsafeRawBufferPointer(start: text, count: count))
+      let bodyCount = ProblemDetails.write(
+        status, code: code.name(result.status), detail: text, count, into: buffer.baseAddress!)
       var head = ResponseHead(status)
       head.contentLength = bodyCount
       head.valueFields = fields

@@ -72,7 +72,7 @@ struct CopyReader {
     replicator.didLoad(id, history.epochs, &shard)
     shard.journalState.loading.remove(header.partition)
     loaded.insert(header.partition)
-    var nextResult = 0
+    var nextResult: SavedCursor = SavedCursor()
     while results.next(&nextResult, of: id, now: 0) != nil {}
     let stream = header.flags.contains(.resumable) ? ImageStream(resuming: header, nextResult: nextResult) : nil
     writer.resume(shard.part(id), stream, &shard)

@@ -100,7 +100,7 @@ struct CopyWriter: ~Copyable {
   }
 
   private func imageBytes(of id: PartitionID, _ results: borrowing Dedup, _ shard: borrowing Shard) -> Int {
-    shard.store.imageBytes(of: id) + results.footprint(of: id) / 2
+    shard.store.imageBytes(of: id) + results.journalBytes(of: id)
   }
 
   private func admitsImage(of part: Int, _ results: borrowing Dedup, _ shard: borrowing Shard) -> Bool {

@@ -15,12 +15,12 @@ struct ImageStream {
   var isMarked = false
   /// The end of the log when the image began. It needs no removals up to there.
   private let origin: Offset
-  private var nextResult = 0
+  private var nextResult: SavedCursor = SavedCursor()
 
   init(image: UInt32, origin: Offset) { (self.image, self.origin) = (image, origin) }
 
   /// Continues an image after the last entry that was loaded.
-  init(resuming last: EntryHeader, nextResult: Int) {
+  init(resuming last: EntryHeader, nextResult: SavedCursor) {
     (image, sequence, end, origin, self.nextResult) = (last.image, last.sequence + 1, last.end, .none, nextResult)
   }
 
@@ -105,9 +105,8 @@ struct ImageStream {
     _ id: PartitionID, _ last: Offset, budget: Int, to bytes: inout [UInt8], _ results: borrowing Dedup,
     _ shard: borrowing Shard
   ) -> Bool {
-    var (start, number, isComplete): (Int?, Int, Bool) = (nil, nextResult, true)
-    while isComplete, let saved = results.next(&number, of: id, now: shard.wall) {
-      nextResult = number
+    var (start, isComplete): (Int?, Bool) = (nil, true)
+    while isComplete, let saved = results.next(&nextResult, of: id, now: shard.wall) {
       // A replica gets a result before its record. If that never comes, the result is void after loading, as it is now.
       guard saved.basis.offset > last || shard.stillHas(saved.basis) else { continue }
       start = start ?? EntryHeader.begin(in: &bytes)

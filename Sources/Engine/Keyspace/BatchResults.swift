@@ -2,19 +2,21 @@ import Basics
 import ServerWire
 import Wire
 
-/// Builds the JSON response to a batch in one buffer. Results may be added in any order.
+/// Builds the JSON or binary response to a batch in one buffer. Results may be added in any order.
 package struct BatchResults {
   /// The members of a result whose length is bounded.
   struct Head {
     let status: Status
     var staleness: Staleness = .none
     let revision: Revision?
+    var code: ErrorCode = .general
 
     /// Bytes of a result without its value, at most.
     static var maximumCount: Int { 128 }
   }
 
-  /// An opening bracket, and then the elements as they were added, each followed by a comma.
+  /// An opening bracket, and then the elements as they were added, each followed by a comma. In the binary format,
+  /// the columns and then the bodies.
   private var text = [UInt8(ascii: "[")]
   /// By index, with the comma.
   private var ranges: [Range<Int>]
@@ -27,8 +29,28 @@ package struct BatchResults {
   /// The text of the last epoch, which most partitions share.
   private var epoch: (number: Epoch?, digits: SIMD16<UInt8>, count: Int) = (nil, .zero, 0)
 
-  package init(count: Int) {
+  private let isBinary: Bool
+  /// Bytes in front of the first element.
+  private let prefixCount: Int
+
+  /// The media type of the binary format, and the bytes that each result takes in its columns.
+  package static var binaryType: StaticString { "application/vnd.kvd.batch" }
+  private static var columnBytes: Int { 24 }
+
+  package init(count: Int, isBinary: Bool = false) {
     ranges = [Range<Int>](repeating: 0..<0, count: count)
+    (self.isBinary, prefixCount) = (isBinary, isBinary ? 4 + count * Self.columnBytes : 1)
+    guard isBinary else { return }
+    text = [UInt8](repeating: 0, count: prefixCount)
+    text.withUnsafeMutableBytes { $0.storeBytes(of: UInt32(count).bigEndian, as: UInt32.self) }
+    copied.bytes = prefixCount
+  }
+
+  /// The Content-Type of the response.
+  package var contentType: RecordContentType {
+    guard isBinary else { return RecordContentType(code: ContentType.json) }
+    return RecordContentType(
+      literal: UnsafeRawBufferPointer(start: Self.binaryType.utf8Start, count: Self.binaryType.utf8CodeUnitCount))
   }
 
   /// Whether every operation has its result.
@@ -40,6 +62,10 @@ package struct BatchResults {
   @discardableResult
   package mutating func add(_ result: OperationResult, at index: Int, capacity: Int = .max) -> Bool {
     guard result.value.count <= capacity else { return false }
+    if isBinary {
+      let body: UnsafeRawBufferPointer = result.status.isError ? result.message : result.value
+      return add(Head(result), value: result.status == .notFound ? nil : body, at: index)
+    }
     let start = text.count
     append(result)
     guard text.count - start - 1 <= capacity else {
@@ -54,7 +80,11 @@ package struct BatchResults {
   @inline(always)
   mutating func add(_ head: Head, value: UnsafeRawBufferPointer?, at index: Int) -> Bool {
     let start: Int = text.count
-    guard append(head, value, orNothing: true) else { return false }
+    if isBinary {
+      appendBinary(head, value, at: index)
+    } else {
+      guard append(head, value, orNothing: true) else { return false }
+    }
     didAppend(index, from: start)
     return true
   }
@@ -64,15 +94,15 @@ package struct BatchResults {
     ranges[index] = start..<text.count
     isInOrder = isInOrder && index == added
     added += 1
-    byteCount = text.count - added - 1
+    byteCount = text.count - prefixCount + (isBinary ? added * Self.columnBytes : -added)
   }
 
   /// Bytes of the whole response, once it has at least one result.
-  package var responseCount: Int { text.count + 1 }
+  package var responseCount: Int { text.count + (isBinary ? 0 : 1) }
 
   /// Allocates for results like those so far, since growing would copy all of them in one turn.
   package mutating func reserveCapacity(limit: Int) {
-    let each: Int = added > 0 ? text.count / added : Head.maximumCount / 2
+    let each: Int = added > 0 ? byteCount / added + 1 : Head.maximumCount / 2
     text.reserveCapacity(min(limit, each * ranges.count / 8 * 9))
   }
 
@@ -85,7 +115,8 @@ package struct BatchResults {
       text.withUnsafeBytes { target.copyMemory(from: $0.baseAddress! + range.lowerBound, byteCount: range.count) }
       copied = (copied.results + 1, copied.bytes + range.count)
     }
-    (block[0], block[block.count - 2], block[block.count - 1]) = (text[0], UInt8(ascii: "]"), UInt8(ascii: "\n"))
+    text.withUnsafeBytes { block.baseAddress!.copyMemory(from: $0.baseAddress!, byteCount: prefixCount) }
+    if !isBinary { (block[block.count - 2], block[block.count - 1]) = (UInt8(ascii: "]"), UInt8(ascii: "\n")) }
     text = []
     return true
   }
@@ -95,21 +126,40 @@ package struct BatchResults {
     #if DEBUG
       if configuration.mutation == .answersBackwards { (ranges, isInOrder) = (ranges.reversed(), false) }
     #endif
-    if !isInOrder {
-      let elements = exchange(&text, with: [UInt8(ascii: "[")])
+    if !isInOrder, text.count > prefixCount {
+      let elements: [UInt8] = text
+      text = [UInt8](elements[..<prefixCount])
       text.reserveCapacity(elements.count + 1)
       for range in ranges { text.append(contentsOf: elements[range]) }
     }
+    if isBinary { return exchange(&text, with: []) }
     if added > 0 { text.removeLast() }
     appendJSON("]\n", to: &text)
     return exchange(&text, with: [])
   }
 
+  private mutating func appendBinary(_ head: Head, _ body: UnsafeRawBufferPointer?, at index: Int) {
+    let count: Int = ranges.count
+    text.withUnsafeMutableBytes { bytes in
+      let columns: UnsafeMutableRawPointer = bytes.baseAddress! + 4
+      columns.storeBytes(of: head.status.rawValue.bigEndian, toByteOffset: 2 * index, as: UInt16.self)
+      columns.storeBytes(of: head.staleness.rawValue, toByteOffset: 2 * count + index, as: UInt8.self)
+      columns.storeBytes(of: head.code.rawValue, toByteOffset: 3 * count + index, as: UInt8.self)
+      columns.storeBytes(of: UInt32(body?.count ?? 0).bigEndian, toByteOffset: 20 * count + 4 * index, as: UInt32.self)
+      guard let revision: Revision = head.revision else { return }
+      let high: UInt64 = UInt64(revision.partition.rawValue) << 32 | UInt64(revision.epoch.rawValue)
+      columns.storeBytes(
+        of: SIMD2(high.bigEndian, revision.offset.rawValue.bigEndian), toByteOffset: 4 * count + 16 * index,
+        as: SIMD2<UInt64>.self)
+    }
+    guard let body, !body.isEmpty else { return }
+    if added == 0 { text.reserveCapacity(prefixCount + min(body.count * count, 120 << 10)) }
+    text.append(contentsOf: body)
+  }
+
   private mutating func append(_ result: OperationResult) {
     let isError: Bool = result.status.isError
-    let head: Head = Head(
-      status: result.status, staleness: result.staleness,
-      revision: result.hasRevision && !isError ? result.revision : nil)
+    let head: Head = Head(result)
     let value: UnsafeRawBufferPointer = isError ? result.message : result.value
     if append(head, isError || result.hasValue ? value : nil, orNothing: false) { return }
     if isError || value.bytes.isUTF8 {
@@ -157,6 +207,12 @@ package struct BatchResults {
     var end = start + Text.write("{\"status\":", to: start)
     end += Text.writeDecimal(UInt64(head.status.code), to: end)
     if head.status.isHandlers { end += Text.write(",\"handler\":true", to: end) }
+    // A missing key is an ordinary result, and the results of an atomic batch have little space.
+    if head.status.isError, head.status != .notFound {
+      end += Text.write(",\"code\":\"", to: end)
+      end += Text.write(head.code.name(head.status), to: end)
+      end += Text.write("\"", to: end)
+    }
     if head.staleness != .none {
       end += Text.write(",\"stale\":\"", to: end)
       end += Text.write(head.staleness.word, to: end)
@@ -175,5 +231,15 @@ package struct BatchResults {
     end += Text.write("-", to: end)
     end += Text.writeRoomyDecimal(revision.offset.rawValue, to: end)
     return end + Text.write("\"", to: end)
+  }
+}
+
+extension BatchResults.Head {
+  fileprivate init(_ result: OperationResult) {
+    let isError: Bool = result.status.isError
+    self.init(
+      status: result.status, staleness: result.staleness,
+      revision: result.hasRevision && !isError ? result.revision : nil,
+      code: isError ? ErrorCode(result.status, result.message) : .general)
   }
 }

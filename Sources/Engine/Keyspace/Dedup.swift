@@ -1,11 +1,19 @@
 import Basics
 import Wire
 
+/// How far a reader has come among the saved results of a partition.
+struct SavedCursor: Equatable {
+  /// Among those with ordinary keys, and among those of sessions.
+  var number: Int = 0
+  var serial: Int = 0
+}
+
 /// The results of writes that carried an Idempotency-Key, so that a retry is answered with the first result
 /// (draft-ietf-httpapi-idempotency-key-header).
 ///
 /// A result is always kept for `Limits.guaranteedRetryWindow`; new writes are refused if those don't fit.
-/// Older results stay until `limits.idempotencyWindow` is over, or until `trim` needs their memory.
+/// Older results stay until `limits.idempotencyWindow` is over, or until `trim` needs their memory. Clients can
+/// free results earlier: see `SessionResults`.
 struct Dedup: ~Copyable {
   /// Bytes of a partition beyond which only guaranteed results are kept, since a new stream sends all of them.
   private static var windowBytes: Int { 1 << 20 }
@@ -14,8 +22,10 @@ struct Dedup: ~Copyable {
 
   /// By partition, once there is one.
   private var windows: UnsafeMutablePointer<ResultWindow>?
+  private var windowsFootprint: Int = 0
+  var sessions: SessionResults = SessionResults()
   /// Bytes of memory that all results take.
-  private(set) var footprint = 0
+  @inline(__always) var footprint: Int { windowsFootprint &+ sessions.footprint }
   /// When the newest result that was forgotten early would have expired.
   private var forgottenEnd: UInt64 = 0
   /// The partition at which `trim` continues.
@@ -33,9 +43,17 @@ struct Dedup: ~Copyable {
   func find(
     _ key: UnsafeRawBufferPointer, _ partition: PartitionID, _ request: Fingerprint, now: UInt64
   ) -> (result: OperationResult, basis: Revision, end: UInt64)? {
-    guard let windows, let entry = windows[Int(partition.rawValue)].find(key, hash(key)), entry.end > now else {
-      return nil
+    let found: ResultWindow.Entry?
+    if let sessionKey: SessionKey = SessionKey(key) {
+      let session: UnsafeMutablePointer<SessionResults.Session>? = sessions.find(sessionKey)
+      guard sessionKey.sequence >= max(sessionKey.floor, session?.pointee.floor ?? 0) else {
+        return (OperationResult(.acknowledged), Revision(before: partition), .max)
+      }
+      found = session?.pointee.results.find(key, hash(key))
+    } else {
+      found = windows?[Int(partition.rawValue)].find(key, hash(key))
     }
+    guard let entry: ResultWindow.Entry = found, entry.end > now else { return nil }
     let result = entry.fingerprint.isSame(as: request) ? entry.result : OperationResult(.keyReused)
     return (result, entry.basis, entry.end)
   }
@@ -43,6 +61,11 @@ struct Dedup: ~Copyable {
   /// Whether anything is remembered of a key, whose hash this is.
   @inline(__always)
   func has(_ key: UnsafeRawBufferPointer, _ hash: UInt64, _ partition: PartitionID) -> Bool {
+    if let sessionKey: SessionKey = SessionKey(key) {
+      guard sessionKey.sequence >= sessionKey.floor else { return true }
+      guard let session: UnsafeMutablePointer<SessionResults.Session> = sessions.find(sessionKey) else { return false }
+      return sessionKey.sequence < session.pointee.floor || session.pointee.results.find(key, hash) != nil
+    }
     guard let windows else { return false }
     return windows[Int(partition.rawValue)].find(key, hash) != nil
   }
@@ -53,16 +76,26 @@ struct Dedup: ~Copyable {
     if let windows { windows[Int(partition.rawValue)].prefetch(hash) }
   }
 
-  /// What is remembered of a partition, one after the other: see `ResultWindow.next`.
-  func next(_ number: inout Int, of partition: PartitionID, now: UInt64) -> ResultWindow.Entry? {
-    windows?[Int(partition.rawValue)].next(&number, now: now)
+  /// Returns a partition's next result, which is valid until the next call, and advances the cursor.
+  @inline(__always)
+  func next(_ cursor: inout SavedCursor, of partition: PartitionID, now: UInt64) -> ResultWindow.Entry? {
+    if let entry: ResultWindow.Entry = windows?[Int(partition.rawValue)].next(&cursor.number, now: now) { return entry }
+    return sessions.next(&cursor.serial, of: partition, now: now)
   }
 
   /// The number of results of a partition, including expired ones that still take memory.
-  func count(of partition: PartitionID) -> Int { windows?[Int(partition.rawValue)].count ?? 0 }
+  func count(of partition: PartitionID) -> Int {
+    (windows?[Int(partition.rawValue)].count ?? 0) + sessions.count(of: partition)
+  }
 
-  /// Bytes of memory that the results of a partition take.
-  func footprint(of partition: PartitionID) -> Int { windows?[Int(partition.rawValue)].footprint ?? 0 }
+  /// The approximate memory of a partition's results with ordinary keys.
+  func bytes(of partition: PartitionID) -> Int { windows?[Int(partition.rawValue)].bytes ?? 0 }
+
+  /// The approximate size of all results of a partition in a journal.
+  func journalBytes(of partition: PartitionID) -> Int {
+    (windows?[Int(partition.rawValue)].footprint ?? 0) / 2 + sessions.count(of: partition)
+      * ResultWindow.Entry.markerSize
+  }
 
   /// The age in milliseconds up to which every result is still known.
   func window(now: UInt64, limits: Limits) -> Int {
@@ -71,39 +104,43 @@ struct Dedup: ~Copyable {
 
   /// Forgets all results of a partition and frees their memory.
   mutating func forget(_ partition: PartitionID) {
+    sessions.forget(partition)
     guard let windows else { return }
-    footprint -= windows[Int(partition.rawValue)].footprint
+    windowsFootprint -= windows[Int(partition.rawValue)].footprint
     windows[Int(partition.rawValue)] = ResultWindow()
   }
 
-  /// Remembers a result for the time that `limits` names. Returns its number among those of its partition.
+  /// Remembers a result for the time that `limits` names.
   ///
   /// - Parameter hash: of the key, if it is known.
-  @inline(__always) @discardableResult
+  @inline(__always)
   mutating func remember(
     _ key: UnsafeRawBufferPointer, _ partition: PartitionID, _ fingerprint: Fingerprint, _ result: OperationResult,
     basis: Revision, now: UInt64, limits: Limits, hash: UInt64? = nil
-  ) -> Int {
+  ) {
     remember(
       key, hash ?? self.hash(key), partition, fingerprint, result, basis: basis, now: now,
-      end: now &+ UInt64(limits.idempotencyWindow),
-      share: limits.idempotencyKeys)
+      end: now &+ UInt64(limits.idempotencyWindow), share: limits.idempotencyKeys)
   }
 
   private mutating func remember(
     _ key: UnsafeRawBufferPointer, _ hash: UInt64, _ partition: PartitionID, _ fingerprint: Fingerprint,
     _ result: OperationResult, basis: Revision, now: UInt64, end: UInt64, share: Int
-  ) -> Int {
+  ) {
+    if let sessionKey: SessionKey = SessionKey(key) {
+      return sessions.remember(sessionKey, in: partition, end: end, now: now) {
+        $0.insert(key, hash, fingerprint, result, basis: basis, end: end, now: now)
+      }
+    }
     let window = (windows ?? begin()) + Int(partition.rawValue)
     let before = window.pointee.footprint
-    let number = window.pointee.insert(key, hash, fingerprint, result, basis: basis, end: end, now: now)
+    _ = window.pointee.insert(key, hash, fingerprint, result, basis: basis, end: end, now: now)
     for _ in 0..<ResultWindow.forgottenPerInsert {
       guard window.pointee.bytes > Dedup.windowBytes, window.pointee.count > share,
         forgetOldest(of: window, newestEnd: end)
       else { break }
     }
-    footprint &+= window.pointee.footprint &- before
-    return number
+    windowsFootprint &+= window.pointee.footprint &- before
   }
 
   @inline(never)
@@ -116,7 +153,7 @@ struct Dedup: ~Copyable {
 
   /// Forgets a partition's oldest result unless it is guaranteed. `newestEnd` is the end of a result saved now.
   private mutating func forgetOldest(of window: UnsafeMutablePointer<ResultWindow>, newestEnd: UInt64) -> Bool {
-    guard let end = window.pointee.firstEnd, end &+ Limits.guaranteedRetryWindow < newestEnd else { return false }
+    guard let end = window.pointee.first?.end, end &+ Limits.guaranteedRetryWindow < newestEnd else { return false }
     forgottenEnd = max(forgottenEnd, end)
     window.pointee.forgetNext()
     return true
@@ -124,12 +161,13 @@ struct Dedup: ~Copyable {
 
   /// Forgets expired results, and those beyond `share` per partition that are no longer guaranteed. Returns false if it
   /// must be called again to finish.
-  mutating func trim(to share: Int, now: UInt64, limits: Limits) -> Bool {
-    guard let windows else { return true }
+  ///
+  /// - Parameter sessionBytes: beyond this footprint, sessions keep only what is guaranteed.
+  mutating func trim(to share: Int, sessionBytes: Int = .max, now: UInt64, limits: Limits) -> Bool {
     var left = Dedup.trimSlice
-    while trimCursor < partitionCount {
+    while let windows, trimCursor < partitionCount {
       let window = windows + trimCursor
-      while left > 0, let end = window.pointee.firstEnd {
+      while left > 0, let end = window.pointee.first?.end {
         if end <= now {
           window.pointee.forgetNext()
         } else {
@@ -140,11 +178,14 @@ struct Dedup: ~Copyable {
         left -= 1
       }
       guard left > 0 else { return false }
-      footprint -= window.pointee.footprint
+      windowsFootprint -= window.pointee.footprint
       window.pointee.shrink()
-      footprint += window.pointee.footprint
+      windowsFootprint += window.pointee.footprint
       trimCursor += 1
     }
+    let optional: Int = max(0, limits.idempotencyWindow - Int(Limits.guaranteedRetryWindow) - 1)
+    let cutoff: UInt64 = share == 0 || sessions.footprint > sessionBytes ? now + UInt64(optional) : now
+    guard sessions.trim(cutoff: cutoff, budget: &left, forgottenEnd: &forgottenEnd) else { return false }
     trimCursor = 0
     return true
   }
@@ -154,11 +195,12 @@ struct Dedup: ~Copyable {
 
   /// What is wrong; nil if nothing is.
   func checkInvariants() -> String? {
+    if let problem: String = sessions.checkInvariants() { return problem }
     guard let windows else { return nil }
     for partition in 0..<partitionCount {
       if let problem = windows[partition].checkInvariants() { return problem }
     }
     let total = (0..<partitionCount).reduce(0) { $0 + windows[$1].footprint }
-    return total == footprint ? nil : "results take \(total) bytes, counted as \(footprint)"
+    return total == windowsFootprint ? nil : "results take \(total) bytes, counted as \(windowsFootprint)"
   }
 }

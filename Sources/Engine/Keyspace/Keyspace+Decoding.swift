@@ -105,6 +105,7 @@ extension Keyspace {
     if view.conditions > OperationLayout.idempotencyCondition { try decodeRareOptions(view, record, operation, shard) }
     if operation.pointee.kind.concernsJobs { placeJob(record, operation, shard) }
     operation.pointee.options.idempotencyKey = view.idempotencyKey
+    operation.pointee.options.keyRate = view.keyRate
     guard view.idempotencyKey.count <= shard.limits.idempotencyKey else { throw .idempotencyKeyTooLong }
     Fingerprint.assign(to: operation)
   }

@@ -87,18 +87,27 @@ extension Keyspace {
       return discardStaged(operation, OperationResult(problem), &shard)
     }
     if operation.pointee.kind == .restoreRecords { return restoreRecords(operation, &shard) }
-    let isRepeatable =
-      operation.pointee.options.idempotencyKey.count > 0 && isWrite && operation.pointee.kind != .appendMessage
-      && operation.pointee.kind != .takeMessages
+    let isRepeatable: Bool = Self.savesResult(of: operation)
     if isRepeatable, let first = firstResult(of: operation, &shard) { return discardStaged(operation, first, &shard) }
-    if isRepeatable, !hasCapacityForResult(in: partition, shard) {
-      shard.metrics.count(.overloaded)
+    if isRepeatable, !admitsResult(of: operation, shard) {
+      reportResultShortage(&shard)
       return discardStaged(operation, OperationResult(.tooManyResults), &shard)
     }
     let result = executeChecked(operation, &shard)
     let isInterim: Bool = operation.pointee.kind == .setGroup && result.status == .accepted
-    if isRepeatable, !result.status.isServerError, !isInterim { remember(result, of: operation, &shard) }
+    if isRepeatable, !result.status.isServerError, result.status != .tooManyRequests, !isInterim {
+      remember(result, of: operation, &shard)
+    }
     return result
+  }
+
+  /// Whether `results` keeps the operation's result. Takes and most appends keep theirs in records.
+  static func savesResult(of operation: UnsafePointer<Operation>) -> Bool {
+    let (kind, key): (OperationKind, UnsafeRawBufferPointer) = (
+      operation.pointee.kind, operation.pointee.options.idempotencyKey
+    )
+    guard kind == .appendMessage else { return !key.isEmpty && kind.isWrite && kind != .takeMessages }
+    return SessionKey(key) != nil && operation.pointee.options.range?.count != 1
   }
 
   /// Returns the saved result of an earlier write with the same idempotency key; nil if there is no valid one.
@@ -109,6 +118,9 @@ extension Keyspace {
         operation.pointee.options.fingerprint, now: shard.wall),
       shard.stillHas(first.basis)
     else { return nil }
+    #if DEBUG
+      if shard.configuration.mutation == .ignoresSessionFloors, first.end == .max { return nil }
+    #endif
     let hasLapsed = hasLapsed(
       first.result, operation, written: first.end - UInt64(shard.limits.idempotencyWindow), &shard)
     var result = hasLapsed ? OperationResult(.lapsed) : first.result
@@ -124,10 +136,10 @@ extension Keyspace {
     _ result: OperationResult, of operation: UnsafePointer<Operation>, hash: UInt64? = nil, _ shard: inout Shard
   ) {
     let partition = operation.pointee.key.partition
-    let number = results.remember(
+    results.remember(
       operation.pointee.options.idempotencyKey, partition, operation.pointee.options.fingerprint, result,
       basis: shard.basis(of: result, in: partition), now: shard.wall, limits: shard.limits, hash: hash)
-    if shard.isReplicated { events.append(.savedResult(number, partition)) }
+    if shard.isReplicated { events.append(.savedResult(partition)) }
   }
 
   /// Checks the conditions, then executes the operation.

@@ -53,7 +53,7 @@ extension Keyspace {
     guard var run = RecordRun(operation) else { return OperationResult(.badRecordRun) }
     let partition = operation.pointee.key.partition
     let problem = run.write(to: &shard.store, results: &results, now: shard.wall, limits: shard.limits)
-    if let first = run.firstResult, shard.isReplicated { events.append(.savedResult(first, partition)) }
+    if run.hasResults, shard.isReplicated { events.append(.savedResult(partition)) }
     return problem.map { OperationResult($0) } ?? run.result(shard.lastRevision(in: partition), &shard.turn.scratch)
   }
 }

@@ -41,6 +41,7 @@ extension Keyspace {
       let name = shard.turn.scratch.copy([UInt8](key.name) + [0] + operation.pointee.options.idempotencyKey)
       resultKey = KeyRef.append(name, to: key)
       if let known = appended(resultKey!, operation, count: count, settings, &shard) { return known }
+      if Self.savesResult(of: operation), shard.cluster.permits(.sessions) { resultKey = nil }
     }
     if settings.groups != .absent, isQueueFull(key, settings, adding: count, bytes: body.count, shard) {
       return OperationResult(.queueFull)

@@ -22,12 +22,35 @@ extension Keyspace {
   /// Nanoseconds between two passes over the results.
   private static var resultTrimInterval: UInt64 { 250_000_000 }
 
-  /// Whether the result of another write can be kept. One partition gets half of the budget, because its buffer is
-  /// copied when it grows.
+  /// Whether the write's result can be kept. The clients that use the most memory are refused first. One partition or
+  /// session gets half of the budget, because its buffer is copied when it grows.
   @inline(__always)
-  func hasCapacityForResult(in partition: PartitionID, _ shard: borrowing Shard) -> Bool {
-    let limit = shard.store.resultLimit
-    return results.footprint < limit && results.footprint(of: partition) < min(limit / 2, Limits.partitionResultBytes)
+  mutating func admitsResult(of operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Bool {
+    let sixteenth: Int = shard.store.resultLimit / 16
+    if results.footprint < min(4 &* sixteenth, Limits.partitionResultBytes / 2) { return true }
+    var bytes: Int = results.bytes(of: operation.pointee.key.partition)
+    var share: Int = 15 - Int(operation.pointee.options.keyRate.rawValue)
+    if let key: SessionKey = SessionKey(operation.pointee.options.idempotencyKey) {
+      let session: UnsafeMutablePointer<SessionResults.Session>? = results.sessions.find(key)
+      if let session { results.sessions.acknowledge(below: key.floor, in: session) }
+      bytes = session?.pointee.results.bytes ?? 0
+      share = bytes > sixteenth / 2 ? 14 : 16
+    }
+    return results.footprint < share * sixteenth && bytes < share * min(sixteenth / 2, Limits.partitionResultBytes / 16)
+  }
+
+  /// Counts a write that `admitsResult` has refused, and logs a warning at most once a minute.
+  @inline(never)
+  mutating func reportResultShortage(_ shard: inout Shard) {
+    shard.metrics.count(.overloaded)
+    shard.metrics.count(.refusedKeys)
+    guard shard.monotonic >= nextResultWarning else { return }
+    nextResultWarning = shard.monotonic + 60_000_000_000
+    shard.log(.warning, "no memory for more idempotency keys", type: "MEMORY") {
+      $0.add(
+        "help",
+        "Writes of the busiest clients get 503. Use session keys, as the current libraries do, or raise --memory.")
+    }
   }
 
   /// Forgets old results if they take much memory, and charges the store for the rest.
@@ -37,8 +60,8 @@ extension Keyspace {
     if results.footprint < min(allowance / 2, Limits.partitionResultBytes) {
       nextResultTrim = .max
     } else if nextResultTrim == .max || shard.monotonic >= nextResultTrim {
-      let share = results.footprint > shard.store.resultLimit / 8 * 7 ? 0 : shard.limits.idempotencyKeys
-      let isDone = results.trim(to: share, now: shard.wall, limits: shard.limits)
+      let share = results.footprint > shard.store.resultLimit / 4 * 3 ? 0 : shard.limits.idempotencyKeys
+      let isDone = results.trim(to: share, sessionBytes: allowance / 2, now: shard.wall, limits: shard.limits)
       nextResultTrim = shard.monotonic + (isDone ? Self.resultTrimInterval : 0)
     }
     shard.store.charge(bytes: max(0, results.footprint - allowance))
@@ -46,6 +69,9 @@ extension Keyspace {
 }
 
 extension Problem {
+  static var acknowledged: Problem {
+    Problem(.keyReused, "This Idempotency-Key was acknowledged by its session. Use a new key for a new request.")
+  }
   static var tooManyResults: Problem {
     Problem(
       .unavailable,

@@ -7,8 +7,8 @@ import Wire
 /// It does not decide where or when an operation runs, and never waits. Follow-up work is reported in `events`.
 package struct Keyspace: ~Copyable {
   enum Event: Equatable {
-    /// The result with this number (see `Dedup.remember`) should be replicated.
-    case savedResult(Int, PartitionID)
+    /// The partition has a new result to replicate.
+    case savedResult(PartitionID)
     /// A log in the partition changed, so its readers should be woken.
     case changedLog(PartitionID)
     /// This many bytes of messages were read.
@@ -26,6 +26,8 @@ package struct Keyspace: ~Copyable {
   var nextHoldReview = UInt64.max
   /// When `balanceResults` next forgets old results.
   var nextResultTrim = UInt64.max
+  /// When a lack of memory for results may be logged again.
+  var nextResultWarning: UInt64 = 0
 
   @inline(__always) var deadline: UInt64 { min(nextHoldReview, nextResultTrim) }
 

@@ -18,10 +18,11 @@ extension Fingerprint {
       released: releasedFingerprint(operation, terms, bodyHash: bodyHash))
   }
 
-  /// `Fingerprint.value` of a put that has no terms: its options aren't read.
+  /// `Fingerprint.value` of a put whose only term is its time to live.
   static func value(ofPlainPut operation: UnsafePointer<Operation>, bodyHash: UInt64) -> UInt64 {
     HashedFields.hash(
-      operation, FingerprintTerms(), bodyHash: bodyHash, bodyCount: operation.pointee.body.count)
+      operation, FingerprintTerms(timeToLive: operation.pointee.options.timeToLive), bodyHash: bodyHash,
+      bodyCount: operation.pointee.body.count)
   }
 
   /// The same as nodes of feature level 0 make it.
@@ -45,8 +46,7 @@ private struct FingerprintTerms {
   var timeToLive: UInt64 = 0
   var bounds: FrameBounds?
 
-  /// Of an operation without options.
-  @inline(__always) init() {}
+  @inline(__always) init(timeToLive: UInt64) { self.timeToLive = timeToLive }
 
   init(_ operation: UnsafePointer<Operation>) {
     pointer = operation.pointee.options.pointer

@@ -113,11 +113,13 @@ package struct OperationOptions {
   package var idempotencyKey = UnsafeRawBufferPointer(start: nil, count: 0)
   /// Of everything that makes two requests the same, when there is an idempotency key.
   var fingerprint = Fingerprint()
-  /// It is a put of a frame whose only term is its idempotency key. The fingerprint is made when it is run: see
+  /// It is a put of a frame with an idempotency key and no conditions. The fingerprint is made when it is run: see
   /// `Core.runRepeatable`.
   var isRepeatablePut = false
   /// It is a put whose only option is `timeToLive`: see `Operation.takesFastPath`.
   var isExpiringPut = false
+  /// How many ordinary idempotency keys its client sends.
+  package var keyRate: KeyRate = .low
   /// Of a repeatable put: the hash of its idempotency key.
   var idempotencyHash: UInt64 = 0
   /// What an increment adds.

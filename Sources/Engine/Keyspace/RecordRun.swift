@@ -42,8 +42,8 @@ package struct RecordRun {
   private let time: UInt64
   private let replaces: Bool
   private var counts = RestoreCounts()
-  /// The number that `Dedup` gave to the first result of the run, if it had any.
-  private(set) var firstResult: Int?
+  /// Whether the run had results of writes.
+  private(set) var hasResults: Bool = false
 
   /// Whether a record may be part of a run. Other nodes may hold copies of a cached value, which a write must revoke.
   package static func takes(_ record: RecordView) -> Bool { record.room <= maximumBytes && !KeyRef.isCache(record.map) }
@@ -69,8 +69,8 @@ package struct RecordRun {
       }
       let expiry = record.hasExpiry ? now + min(record.expiry - time, RecordRun.longestLife) : 0
       if isResult, !record.isAppendResult {
-        let number = SavedResult.remember(record, of: partition, until: expiry, in: &results, now: now, limits)
-        firstResult = min(firstResult ?? number, number)
+        SavedResult.remember(record, of: partition, until: expiry, in: &results, now: now, limits)
+        hasResults = true
         continue
       }
       let key = isResult ? SavedResult.key(ofAppend: record) : KeyRef(record, hash: record.hash)

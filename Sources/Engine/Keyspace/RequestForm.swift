@@ -82,6 +82,7 @@ extension OperationTerms {
     timeToLive = options.timeToLive
     if options.hasMinRevision { minimum = options.minRevision }
     idempotencyKey = options.idempotencyKey
+    keyRate = options.keyRate
     if options.ifMatch.count > 0 { match = options.ifMatch }
     if options.ifNoneMatch.count > 0 { noneMatch = options.ifNoneMatch }
     let hasPointer = operation.pointee.kind.frameOperation.hasPointer

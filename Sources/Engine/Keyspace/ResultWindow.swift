@@ -1,8 +1,8 @@
 import Basics
 import Wire
 
-/// The remembered results of one partition, the oldest first, one behind the other in a buffer. A table finds them by
-/// the hashes of their keys.
+/// The remembered results of one partition or session, the oldest first, one behind the other in a buffer. A table
+/// finds them by the hashes of their keys.
 ///
 /// A result is a head and its key. What follows depends on its `Layout`.
 struct ResultWindow: ~Copyable {
@@ -58,8 +58,18 @@ struct ResultWindow: ~Copyable {
   /// Bytes of memory that it takes.
   var footprint: Int { capacity &+ numbers.footprint }
 
-  /// The `Entry.end` of the oldest result; nil if there is none.
-  var firstEnd: UInt64? { start < end ? entry(at: start).end : nil }
+  /// The oldest result, which may be void.
+  @inline(__always) var first: Entry? { start < end ? entry(at: start) : nil }
+
+  /// The number that a new result gets.
+  @inline(__always) var nextNumber: Int { number(at: end) }
+
+  /// The result with this number, unless it was forgotten.
+  @inline(__always)
+  subscript(number: Int) -> Entry? {
+    let offset: Int = number &<< 3 &- gone
+    return offset >= start && !entry(at: offset).isVoid ? entry(at: offset) : nil
+  }
 
   // MARK: Places
 
@@ -156,7 +166,7 @@ struct ResultWindow: ~Copyable {
     bytes &+= entry.bytes
     // Those that are void, too.
     for _ in 0..<Self.forgottenPerInsert {
-      guard let first = firstEnd, first <= now else { break }
+      guard let first, first.end <= now else { break }
       forgetNext()
     }
     return number
@@ -170,6 +180,15 @@ struct ResultWindow: ~Copyable {
       bytes &-= old.bytes
     }
     start &+= old.size
+    if start == end { (gone, start, end) = (gone &+ end, 0, 0) }
+  }
+
+  /// Voids the result with this number, if it is still stored.
+  mutating func remove(_ number: Int) {
+    guard let old: Entry = self[number] else { return }
+    numbers.remove(UInt64(old.head.pointee.hash), number)
+    bytes -= old.bytes
+    old.head.pointee.end = 0
   }
 
   /// Gives memory back after many were forgotten.
@@ -216,6 +235,16 @@ struct ResultWindow: ~Copyable {
 extension ResultWindow.Entry {
   private static var headCount: Int { MemoryLayout<ResultWindow.Head>.stride }
   private static var resultCount: Int { MemoryLayout<OperationResult>.stride }
+  static var markerSize: Int { size(.plain, key: SessionKey.count, value: 0) }
+
+  /// Writes a success that depends on no record into `markerSize` bytes of memory.
+  init(marker key: UnsafeRawBufferPointer, _ partition: PartitionID, end: UInt64, in memory: UnsafeMutableRawPointer) {
+    self.init(head: memory.assumingMemoryBound(to: ResultWindow.Head.self))
+    let fields: ResultWindow.Head = ResultWindow.Head(
+      end: end, fingerprint: Fingerprint(), basis: Revision(before: partition), hash: 0, keyCount: UInt16(key.count),
+      success: 0, layout: .plain)
+    write(fields, key, OperationResult(status: .ok))
+  }
 
   /// Bytes in the buffer.
   @inline(__always)
@@ -309,4 +338,9 @@ extension OperationResult {
     if value.isEmpty && contentType.code == 0 { return .plain }
     return value.count <= UInt8.max && contentType.code != RecordLayout.literalContentType ? .short : .whole
   }
+}
+
+extension Revision {
+  /// The start of a partition's log, as the basis of a result that depends on no record.
+  init(before partition: PartitionID) { self.init(partition: partition, epoch: Epoch(0), offset: .none) }
 }

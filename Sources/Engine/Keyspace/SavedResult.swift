@@ -60,9 +60,12 @@ package enum SavedResult {
     _ results: borrowing Dedup, from first: UInt64, _ page: inout PartitionPage, into bytes: inout [UInt8],
     now: UInt64, isValid: (Revision) -> Bool
   ) {
-    var number = Int(min(first, 1 << 56))
+    // A page's cursor is one number, so the results of sessions follow the others.
+    let sessionStart: Int = 1 << 55
+    let start: Int = Int(min(first, 1 << 56))
+    var cursor: SavedCursor = SavedCursor(number: min(start, sessionStart), serial: max(0, start - sessionStart))
     while bytes.count < Keyspace.snapshotPage {
-      guard let saved = results.next(&number, of: PartitionID(page.listing.partition), now: now) else {
+      guard let saved = results.next(&cursor, of: PartitionID(page.listing.partition), now: now) else {
         page.listing.partition += 1
         break
       }
@@ -79,14 +82,14 @@ package enum SavedResult {
       }
       page.listing.keys += 1
     }
-    page.last = UInt64(number)
+    page.last = UInt64(cursor.serial > 0 ? sessionStart + cursor.serial : cursor.number)
   }
 
-  /// Remembers a result that `isSound`. Returns its number.
+  /// Remembers a result that `isSound`.
   static func remember(
     _ record: RecordView, of partition: PartitionID, until end: UInt64, in results: inout Dedup, now: UInt64,
     _ limits: Limits
-  ) -> Int {
+  ) {
     var result = OperationResult(status: Status(rawValue: status(of: record)))
     if result.status.isError { result.problem = Problem(result.status) }
     result.form = form(of: record) ?? .value
@@ -94,8 +97,8 @@ package enum SavedResult {
     result.value = UnsafeRawBufferPointer(rebasing: record.value[headCount...])
     let fingerprint = Fingerprint(told: UInt64(littleEndian: record.value.loadUnaligned(as: UInt64.self)))
     let written = min(now, end - min(end, UInt64(limits.idempotencyWindow)))
-    return results.remember(
+    results.remember(
       record.key, partition, fingerprint, result,
-      basis: Revision(partition: partition, epoch: Epoch(0), offset: .none), now: written, limits: limits)
+      basis: Revision(before: partition), now: written, limits: limits)
   }
 }

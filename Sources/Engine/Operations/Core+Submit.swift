@@ -104,7 +104,7 @@ extension Core {
   mutating func drainKeyspace() {
     while let event = keyspace.events.pop() {
       switch event {
-      case .savedResult(let number, let partition): replicator.replicateResult(number, in: partition, &shard)
+      case .savedResult(let partition): replicator.replicateResult(in: partition, &shard)
       case .changedLog(let partition): wakeReaders(partition)
       case .readMessages(let bytes): operations.pacer.charge(messages: bytes)
       }

@@ -59,7 +59,7 @@ package struct Follower: Equatable, Sendable {
   package internal(set) var asked: UInt64 = 0
   package internal(set) var confirmed: UInt64 = 0
   /// The number of the first result that it may lack.
-  var nextResult = 0
+  var nextResult: SavedCursor = SavedCursor()
   /// The end of the owner's log when the follower last started with an empty one on this connection.
   var copyEnd = Offset.none
   /// The most live data, in KiB, that the partition has had while this follower lacked memory for it.

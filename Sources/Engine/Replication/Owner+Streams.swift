@@ -119,7 +119,7 @@ extension Owner {
     case .starting:
       followers[index].phase = .streaming
       followers[index].lacksResults = true
-      followers[index].nextResult = 0
+      followers[index].nextResult = SavedCursor()
       followers[index].isKeptUp = false
       told = .none
       return .start(stream: follower.stream, resets: follower.resets, next: follower.next)

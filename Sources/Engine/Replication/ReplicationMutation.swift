@@ -40,6 +40,8 @@
     case ignoresLease
     /// An append is done again although its result is remembered.
     case repeatsMessages
+    /// A duplicate of an acknowledged write is applied again.
+    case ignoresSessionFloors
     /// Readers are shown messages that a majority doesn't have yet.
     case showsUncommitted
     /// Those who watch aren't told every eighth change of a partition.

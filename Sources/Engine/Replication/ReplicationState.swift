@@ -127,9 +127,8 @@ struct ReplicationState: ~Copyable {
   /// What is asked for, by partition, and whether that is news.
   var partitionRequests: [Int: PartitionRequest] = [:]
   var hasNewPartitionRequests = false
-  /// By partition, the number of the first result of a write with an idempotency key that followers have yet to hear
-  /// of: see `Dedup.remember`. `.max` for none.
-  var untold: [Int] = []
+  /// By part: whether results were saved in this turn.
+  var hasNewResults: [Bool] = []
   /// Partitions of other cores that are told nothing of their owners' writes, since a result was lost: see
   /// `Replicator.mayPass`.
   var deaf: Set<UInt16> = []
@@ -178,7 +177,7 @@ struct ReplicationState: ~Copyable {
     dirty = PartitionList(below: count)
     hasNews = [Bool](repeating: false, count: count)
     schedule = TickSchedule(count: count)
-    untold = [Int](repeating: .max, count: count)
+    hasNewResults = [Bool](repeating: false, count: count)
     handOvers = HandOvers(below: count)
     catchingUp = PartitionList(below: count)
   }

@@ -175,12 +175,14 @@ extension Replicator {
     let owner = state.owner(part)
     let last = shard.store.nextOffset(of: id).previous
     state[part].appended(upTo: last)
+    // Results go first, so that any follower with a record also has its result.
+    let lacksResults: Bool = state.hasNewResults[part] && !sendResults(part, id, owner.pointee.epoch, &shard, &results)
     if hasNews || !owner.pointee.awaitsOthers {
       settle(part, &shard)
       if owner.pointee.owesCommit { sendCommitSoon(part, &shard) }
     } else {
       assert(state.isSettled(part), "somebody waits who could be answered")
-      if streamNewRecords(part, id, last: last, &shard) { return }
+      if !lacksResults, streamNewRecords(part, id, last: last, &shard) { return }
     }
     instructFollowers(part, id, last: last, &shard, &results)
   }
@@ -192,8 +194,7 @@ extension Replicator {
   ) {
     let owner = state.owner(part)
     let epoch = owner.pointee.epoch
-    // Results go first, so that any follower with a record also has its result.
-    if state.untold[part] != .max { sendResults(part, id, epoch, &shard, &results) }
+
     var isBehind = false
     var isStalled = false
     var index = 0
@@ -310,27 +311,30 @@ extension Replicator {
   }
 
   /// Replicates the result of a write with an idempotency key, so that a retry gets it after a failover.
-  ///
-  /// - Parameter number: the number returned by `Dedup.remember`.
-  mutating func replicateResult(_ number: Int, in partition: PartitionID, _ shard: inout Shard) {
+  mutating func replicateResult(in partition: PartitionID, _ shard: inout Shard) {
     let part = shard.part(partition)
     guard state[part].leads else { return }
-    state.untold[part] = min(state.untold[part], number)
+    state.hasNewResults[part] = true
     state.touchWritten(part)
   }
 
-  /// Sends the results saved in this turn. A follower whose link is congested gets them later.
+  /// Sends the results saved in this turn. Returns false if a follower gets them later, because its link is congested.
+  @inline(never)
   private mutating func sendResults(
     _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ shard: inout Shard, _ results: inout Dedup
-  ) {
-    let first = state.untold[part]
-    state.untold[part] = .max
-    for index in state[part].owner!.followers.indices {
-      let follower = state[part].owner!.followers[index]
-      guard follower.phase == .streaming else { continue }
-      state[part].owner!.followers[index].nextResult = follower.lacksResults ? min(first, follower.nextResult) : first
-      if !follower.lacksResults { _ = sendSavedResults(part, id, epoch, index, Int(follower.slot), &shard, &results) }
+  ) -> Bool {
+    state.hasNewResults[part] = false
+    let owner: UnsafeMutablePointer<Owner> = state.owner(part)
+    var isComplete: Bool = true
+    for index in 0..<owner.pointee.followers.count where owner.pointee.followers[index].phase == .streaming {
+      let slot: Int = Int(owner.pointee.followers[index].slot)
+      if owner.pointee.followers[index].lacksResults
+        || !sendSavedResults(part, id, epoch, index, slot, &shard, &results)
+      {
+        isComplete = false
+      }
     }
+    return isComplete
   }
 
   /// Sends the results that a follower lacks. Returns false if its link is congested before the last one.
@@ -344,18 +348,21 @@ extension Replicator {
     let owner = state.owner(part)
     let stream = owner.pointee.followers[index].stream
     let first = owner.pointee.followers[index].nextResult
-    var (number, unsent) = (first, first)
-    while let saved = results.next(&number, of: id, now: shard.wall) {
+    var (cursor, unsent) = (first, first)
+    while let saved = results.next(&cursor, of: id, now: shard.wall) {
       guard mayTake(slot) else {
         owner.pointee.followers[index].lacksResults = true
         owner.pointee.followers[index].nextResult = unsent
         // Results are not acknowledged. Without this, a long backlog would time out and start again.
-        if unsent > first { owner.pointee.followers[index].progressAt = shard.monotonic }
+        if unsent != first { owner.pointee.followers[index].progressAt = shard.monotonic }
         return false
       }
-      if shard.stillHas(saved.basis) { send(saved, id, epoch, stream, slot, &shard) }
-      unsent = number
+      // If its record follows, that decides whether the frame is urgent.
+      let isAwaited: Bool = saved.basis.offset < owner.pointee.followers[index].next
+      if shard.stillHas(saved.basis) { send(saved, id, epoch, stream, slot, isAwaited: isAwaited, &shard) }
+      unsent = cursor
     }
+    owner.pointee.followers[index].nextResult = cursor
     owner.pointee.followers[index].lacksResults = false
     return true
   }
@@ -367,11 +374,15 @@ extension Replicator {
   }
 
   private mutating func send(
-    _ saved: ResultWindow.Entry, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int, _ shard: inout Shard
+    _ saved: ResultWindow.Entry, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ slot: Int, isAwaited: Bool,
+    _ shard: inout Shard
   ) {
     let result = saved.result
     guard result.value.count <= shard.limits.copiedValue else { return }
-    makeRoom(FrameLayout.padded(SectionLayout.resultCount + saved.key.count + result.value.count), slot, &shard)
+
+    makeRoom(
+      FrameLayout.padded(SectionLayout.resultCount + saved.key.count + result.value.count), slot, isAwaited: isAwaited,
+      &shard)
     state.peers[slot]!.pointee.writer.pointee.result(
       id, epoch, stream: stream, offset: saved.basis.offset, fingerprint: told(saved.fingerprint, shard),
       time: saved.end - UInt64(shard.limits.idempotencyWindow), status: result.status.rawValue,

@@ -14,7 +14,7 @@ extension Replicator {
       if shard.configuration.mutation == .splitsBatches { return false }
     #endif
     let owner = state.owner(part)
-    guard state.untold[part] == .max, let from = owner.pointee.steadyOffset,
+    guard let from = owner.pointee.steadyOffset,
       let records = shard.store.newRecords(of: id, from: from, maximumBytes: ReplicationPeer.copiedRecord),
       let nearest = nearestSteadyFollower(of: owner, sectionBytes: SectionLayout.appendCount &+ records.count)
     else { return false }

@@ -71,7 +71,7 @@ enum Preface: Equatable {
   static func rejection(isPeerPort: Bool) -> [UInt8] {
     guard isPeerPort else {
       let detail = "This port requires TLS: use https:// instead of http://."
-      let body = #"{"type":"about:blank","title":"Bad Request","status":400,"detail":"\#(detail)"}\#n"#
+      let body = #"{"type":"about:blank","title":"Bad Request","status":400,"code":"invalid","detail":"\#(detail)"}\#n"#
       let head = "HTTP/1.1 400 Bad Request\r\nContent-Type: application/problem+json\r\nConnection: close\r\n"
       return Array("\(head)Content-Length: \(body.utf8.count)\r\n\r\n\(body)".utf8)
     }

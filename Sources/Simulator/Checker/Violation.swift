@@ -48,6 +48,7 @@ package struct Violation: Equatable, Sendable, CustomStringConvertible {
     case deliversMessages = "each group gets every confirmed message until it is acknowledged, and not afterwards"
     case oneWorkerAtATime = "a message is held by one worker of a group at a time"
     case mutualExclusion = "a lock has one holder at a time"
+    case appliesOnce = "a write with a session key is applied once, whenever its duplicates arrive"
     case httpOrder = "pipelined HTTP requests on a key take effect in order"
     case binaryOrder = "a binary write overtakes no earlier operation on its key"
     case binaryReadsFollowWrites = "a binary read overtakes no earlier write of its key"

@@ -10,7 +10,7 @@ package enum Feature: String, CaseIterable, Sendable {
   case shards, zones, disks, joinList, otherCopies, clusterKey, leaveDelay, subnet
   // Workload.
   case library, batches, atomicBatches, eviction, bulk, watchers, pipelining, caches, expiry, logs, longValues
-  case listings, queues
+  case listings, queues, retries
   // Operator actions.
   case rollingRestart, scaleOut, scaleIn, drain, replacement, fullRestart
   // Faults that last for a while.
@@ -23,6 +23,7 @@ package enum Feature: String, CaseIterable, Sendable {
   // Only with `disks`.
   case powerFailures, lateStarts, slowDisks, replacedDisks
 
+  fileprivate static let drawnLast: [Feature] = [.listings, .queues, .retries]
   static let ofDisks: [Feature] = [.powerFailures, .lateStarts, .slowDisks, .replacedDisks]
 
   /// The share of seeds that have it, in thousandths.
@@ -33,7 +34,7 @@ package enum Feature: String, CaseIterable, Sendable {
     case .listings, .shards, .zones, .disks, .otherCopies, .watchers, .stoppedClocks, .memoryPressure, .targetedFaults:
       200
     case .library, .atomicBatches, .pipelining, .caches, .expiry, .logs, .packetFaults, .badLinks, .firewall: 300
-    case .queues: 350
+    case .queues, .retries: 350
     case .crashes: 800
     default: 500
     }
@@ -56,7 +57,7 @@ extension SimulationOptions {
     var random: Chance = Chance(seed: seed ^ 0x313ED)
     var options: SimulationOptions = SimulationOptions(seed: seed)
     let general: [Feature] = Feature.allCases.filter {
-      !Feature.ofDisks.contains($0) && $0 != .listings && $0 != .queues
+      !Feature.ofDisks.contains($0) && !Feature.drawnLast.contains($0)
     }
     options.features = Feature.draw(general, &random).union(enabled).subtracting(disabled)
     options.drawCluster(&random)
@@ -66,7 +67,7 @@ extension SimulationOptions {
     // Simulated values are too small to use up the default.
     if random.permille(300) { options.turnBudget = 0 }
     // Last, so that the kept seeds retain their other features.
-    options.features!.formUnion(Feature.draw([.listings, .queues], &random).subtracting(disabled))
+    options.features!.formUnion(Feature.draw(Feature.drawnLast, &random).subtracting(disabled))
     return options
   }
 

@@ -26,6 +26,7 @@ final class MixedRun {
   /// By the generation of their connection.
   var sessions: [Int: Session] = [:]
   let queues: QueueAudit = QueueAudit()
+  let retries: RetryAudit = RetryAudit()
   /// A wrong order of pipelined requests. It is reported last, so that it does not hide a loss.
   var orderViolation: Violation?
 

@@ -180,6 +180,8 @@ public enum OperationLayout {
   @inlinable package static var boundsCondition: UInt16 { 0x200 }
   /// The bit behind the last.
   @inlinable static var conditionsEnd: UInt16 { 0x400 }
+  /// Two bits above the conditions hold the `KeyRate`.
+  @inlinable static var keyRateShift: UInt16 { 14 }
 }
 
 /// A revision as frames carry it: 16 bytes, little-endian.
@@ -223,6 +225,9 @@ public enum FrameRevision {
   }
 }
 
+/// Whether a write comes from a client that sends many ordinary idempotency keys.
+@frozen public enum KeyRate: UInt8, Sendable { case low, busyHost, busyConnection }
+
 /// An operation in a frame that `FrameView.checkOperations` has checked.
 @frozen public struct OperationView {
   /// Where the operation starts.
@@ -243,7 +248,11 @@ public enum FrameRevision {
   }
   /// Which conditions are present: see `OperationLayout`.
   @inlinable package var conditions: UInt16 {
-    UInt16(littleEndian: base.loadUnaligned(fromByteOffset: 2, as: UInt16.self))
+    UInt16(littleEndian: base.loadUnaligned(fromByteOffset: 2, as: UInt16.self)) & ~(3 << OperationLayout.keyRateShift)
+  }
+  /// What the relaying node has measured.
+  @inlinable package var keyRate: KeyRate {
+    KeyRate(rawValue: base.load(fromByteOffset: 3, as: UInt8.self) >> (OperationLayout.keyRateShift - 8)) ?? .low
   }
   /// Bytes without padding, a long value behind the frame included.
   @inlinable package var length: Int {

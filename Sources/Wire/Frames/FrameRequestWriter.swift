@@ -10,6 +10,8 @@ package struct OperationTerms {
   package var minimum: Revision?
   /// At most `maximumText` bytes; empty for none.
   package var idempotencyKey = UnsafeRawBufferPointer(start: nil, count: 0)
+  /// Only between nodes, from feature level 4 on.
+  package var keyRate: KeyRate = .low
 
   /// Bytes of a text, whose length has 16 bits.
   package static let maximumText = 65_535
@@ -278,7 +280,9 @@ public struct RequestWriter: ~Copyable {
     _ operation: FrameOperation, _ answer: AnswerLevel, _ head: RecordHead, _ map: UnsafeRawBufferPointer,
     _ key: UnsafeRawBufferPointer, _ terms: OperationTerms, length: Int, to at: UnsafeMutableRawPointer
   ) {
-    writeHead(operation, answer, conditions: terms.conditions, length: length, to: at)
+    writeHead(
+      operation, answer, conditions: terms.conditions | UInt16(terms.keyRate.rawValue) << OperationLayout.keyRateShift,
+      length: length, to: at)
     terms.write(to: at + OperationLayout.headCount)
     let start = OperationLayout.headCount + terms.conditionCount
     let record = at + start
