@@ -13,7 +13,7 @@ package struct Metrics: ~Copyable {
   /// Counters beside those per route, in the order of the values' layout.
   package enum Counter: Int, CaseIterable {
     case connectionsOpened, connectionsClosed, receivedBytes, sentBytes, badRequests, timeouts
-    case forwarded, overloaded, refusedKeys, turns, framesReceived, framesSent, badFrames
+    case forwarded, overloaded, refusedKeys, deltas, failedDeltas, turns, framesReceived, framesSent, badFrames
     case parked, readsParked, held, unknown, relayed, granted, relayRetries, wrongOwner
     case linksOpened, linksLost, linksFailed
     case jobs, jobsRepeated
@@ -136,6 +136,8 @@ package struct Metrics: ~Copyable {
     (.forwarded, "kvd_forwarded_total", "Operations forwarded to another core of this node."),
     (.overloaded, "kvd_overloaded_total", "Operations rejected because a queue was full."),
     (.refusedKeys, "kvd_idempotency_refusals_total", "Writes rejected for lack of memory for their results."),
+    (.deltas, "kvd_deltas_total", "Records sent to replicas without the bytes that those already had."),
+    (.failedDeltas, "kvd_delta_failures_total", "Such records that this node had to request whole."),
     (.framesReceived, "kvd_frames_received_total", "Binary protocol frames received."),
     (.framesSent, "kvd_frames_sent_total", "Binary protocol frames sent."),
     (.badFrames, "kvd_bad_frames_total", "Binary protocol connections closed after a protocol error."),

@@ -84,6 +84,8 @@ package enum Feature: CaseIterable, Sendable {
   case leases, standardHTTP
   /// Acknowledged results are freed, and relayed writes carry their client's `KeyRate`.
   case sessions
+  /// Edits and relayed values are replicated as DELTA sections.
+  case deltas
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -98,7 +100,7 @@ package enum Feature: CaseIterable, Sendable {
     case .overdrafts, .readReports, .mapMemory, .syncedWrites, .snapshotRanges: 3
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory, .activity: 3
     case .writeFloor, .eligibleCopies, .diskSets, .rangeQueries, .reclaimedNames, .queues, .leases, .standardHTTP: 4
-    case .sessions: 4
+    case .sessions, .deltas: 4
     }
   }
 }

@@ -35,7 +35,8 @@ import struct Engine.Core
 
   @Test(
     "planted bugs in retries and deltas are caught",
-    arguments: [(nil, nil), (.ignoresSessionFloors, .appliesOnce)] as [(ReplicationMutation?, Violation.Invariant?)])
+    arguments: [(nil, nil), (.ignoresSessionFloors, .appliesOnce), (.appliesToWrongBase, .answersMakeSense)]
+      as [(ReplicationMutation?, Violation.Invariant?)])
   func retries(_ mutation: ReplicationMutation?, _ invariant: Violation.Invariant?) {
     var (world, run): (World, MixedRun) = cluster([.retries], mutation)
     world.advance(20_000)

@@ -30,6 +30,8 @@ extension Core {
       operations.lines.noteOwnersChanged()
       resetFeed()
       moveJobs()
+    case .delta(let change, let slot):
+      replicator.apply(change, relayed: link(to: Int(slot))?.value(of: change.delta.base), from: slot, &shard)
     case .granted(let section, let slot): receiveGrant(section, from: slot)
     case .journal(let partition, let end, let slot, let isRequest):
       journal.receive(end, of: partition, from: slot, isRequest: isRequest, shard)
@@ -50,6 +52,9 @@ extension Core {
       replicator.isAcknowledged(pending.pointee.result.revision, by: pending.pointee.grantee, shard)
     {
       return operations.giveLater(token, due: monotonic + Replicator.deferral)
+    }
+    if pending.pointee.grantee != .max, replicator.flushRelayedDeltas(to: pending.pointee.grantee, &shard) {
+      return replicator.events.append(.durable(token))  // behind that frame
     }
     concernMet(token)
   }
@@ -167,10 +172,21 @@ extension Core {
   }
 
   /// Sends the result of a relayed write together with its record. Returns false if a REPLY must do instead.
-  mutating func grant(_ result: OperationResult, _ target: ReplyTarget, to slot: MemberSlot) -> Bool {
+  mutating func grant(_ result: OperationResult, of operation: UnsafePointer<Operation>, _ target: ReplyTarget) -> Bool
+  {
+    let slot: MemberSlot = operation.pointee.source
     guard case .frame(let id, let request, let element) = target, let peer = connections.find(id)?.pointee.peer,
       peer.pointee.session > 0
     else { return false }
+    let bytes: Int = operation.pointee.body.count &+ (operation.pointee.staged?.filled ?? 0)
+    // On another connection, the reply could overtake the record.
+    if DeltaTable.valueCounts.contains(bytes), operation.pointee.kind == .put,
+      link(to: Int(slot))?.pointee.connection == id
+    {
+      let base: Delta.Base = .relayed(
+        session: peer.pointee.session, request: peer.pointee.pending[request].id, index: element.index)
+      replicator.noteRelayed(base, bytes: bytes, result.revision, by: slot, shard)
+    }
     replicator.grant(
       result, session: peer.pointee.session, request: peer.pointee.pending[request].id, index: Int(element.index),
       to: slot, &shard)

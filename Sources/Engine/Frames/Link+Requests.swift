@@ -1,4 +1,5 @@
 import Basics
+import ServerWire
 import Wire
 
 // Builds the frames that carry relayed operations.
@@ -20,6 +21,15 @@ extension UnsafeMutablePointer where Pointee == Link {
     frame.pointee.partition = partition
     pointee.queue.append(frame)
     return frame
+  }
+
+  /// The value of a relayed put that has no reply yet.
+  func value(of base: Delta.Base) -> UnsafeRawBufferPointer? {
+    guard case .relayed(pointee.session, let id, let index) = base,
+      let request: UnsafeMutablePointer<LinkFrame> = frame(id), index < request.pointee.count
+    else { return nil }
+    if request.pointee.isLong { return request.pointee.value }
+    return OperationView(request.pointee.base + Int(request.pointee.entries[Int(index)].offset)).record.value
   }
 
   /// An operation whose value follows its frame: a staged value is sent from where it is, another is copied once.

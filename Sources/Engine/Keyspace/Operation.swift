@@ -90,6 +90,14 @@ package enum OperationKind: UInt8, CaseIterable {
     rawValue <= OperationKind.jsonPatch.rawValue || self == .batch || self == .touch || self == .send
   }
 
+  /// Whether it writes a value that is derived from the stored one.
+  @inline(__always) var isEdit: Bool {
+    switch self {
+    case .increment, .append, .pointerSet, .pointerRemove, .mergePatch, .jsonPatch, .touch: true
+    default: false
+    }
+  }
+
   /// Whether it may change the key.
   @inline(__always) package var isWrite: Bool {
     switch self {

@@ -188,7 +188,7 @@ extension Core {
     let concern = concern(of: operation)
     guard replicator.allowGrant(result.revision, concern, to: operation.pointee.source, &shard)
     else { return false }
-    if result.value.isEmpty, target.core == index, grant(result, target.reply, to: operation.pointee.source) {
+    if result.value.isEmpty, target.core == index, grant(result, of: operation, target.reply) {
       return true
     }
     var early = result

@@ -94,6 +94,9 @@ extension Core {
     }
     let result = keyspace.execute(operation, &shard)
     operations.lines.noteChange(of: operation.pointee.key.hash)
+    if operation.pointee.kind.isEdit, shard.isReplicated, result.hasRevision {
+      replicator.noteEdit(of: operation.pointee.key, result.revision, shard)
+    }
     if shard.logsRequests { operation.pointee.logIfRelayed(result, &shard) }
     drainKeyspace()
     return result

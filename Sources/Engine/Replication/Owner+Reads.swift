@@ -69,16 +69,28 @@ extension Owner {
 
   /// The last round that enough members have answered, by the old set and by the one that was asked for.
   var confirmedRound: UInt64 {
-    func rounds(_ added: MemberSlot?) -> [UInt64] {
-      var rounds: [UInt64] = []
-      for slot in synced where slot != pending?.removed { rounds.append(answered(slot)) }
-      if let added, !synced.contains(added) { rounds.append(answered(added)) }
-      return rounds.sorted(by: >)
-    }
-    func reached(_ rounds: [UInt64], _ needed: Int) -> UInt64 { rounds.count < needed ? 0 : rounds[needed - 1] }
-    let old = reached(rounds(nil), Owner.needed(synced.count + Int(eligibleCount), replicationFactor))
+    let old: UInt64 = round(answeredBy: Owner.needed(synced.count + Int(eligibleCount), replicationFactor), adding: nil)
     guard let pending else { return old }
-    return min(old, reached(rounds(pending.added), Owner.needed(newCount(pending), pending.replicationFactor)))
+    return min(
+      old, round(answeredBy: Owner.needed(newCount(pending), pending.replicationFactor), adding: pending.added))
+  }
+
+  /// The last round that this many members have answered.
+  private func round(answeredBy needed: Int, adding added: MemberSlot?) -> UInt64 {
+    let removed: MemberSlot? = pending?.removed
+    var candidate: UInt64 = round
+    while candidate > 0 {
+      var (count, next): (Int, UInt64) = (0, 0)
+      func tally(_ slot: MemberSlot) {
+        let last: UInt64 = answered(slot)
+        if last >= candidate { count += 1 } else { next = max(next, last) }
+      }
+      for slot in synced where slot != removed { tally(slot) }
+      if let added, !synced.contains(added) { tally(added) }
+      if count >= needed { break }
+      candidate = next
+    }
+    return candidate
   }
 
   private func answered(_ slot: MemberSlot) -> UInt64 {

@@ -42,6 +42,8 @@
     case repeatsMessages
     /// A duplicate of an acknowledged write is applied again.
     case ignoresSessionFloors
+    /// A replica applies a delta to other bytes than its base, without checking the result.
+    case appliesToWrongBase
     /// Readers are shown messages that a majority doesn't have yet.
     case showsUncommitted
     /// Those who watch aren't told every eighth change of a partition.

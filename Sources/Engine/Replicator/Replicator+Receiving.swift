@@ -50,7 +50,8 @@ extension Replicator {
     }
     guard !state.deaf.isEmpty else { return true }
     if section.kind == .open { state.deaf.remove(partition) }
-    return !(section.kind == .append || section.kind == .result) || !state.deaf.contains(partition)
+    return !(section.kind == .append || section.kind == .delta || section.kind == .result)
+      || !state.deaf.contains(partition)
   }
 
   /// Prefetches the replication state that operations on this core's partitions will need.
@@ -98,6 +99,7 @@ extension Replicator {
     let isShort = section.flags & SectionLayout.isShort != 0
     if let peer = state.peers[Int(slot)] {
       peer.pointee.isShort = isShort
+      if !peer.pointee.deltas.isEmpty { peer.pointee.deltas.acknowledge(part, upTo: offset) }
       if peer.pointee.pace.underWay > 0 {
         peer.pointee.pace.acknowledged(part, upTo: offset.rawValue, now: shard.monotonic)
       }
@@ -128,7 +130,7 @@ extension Replicator {
     let kind = section.kind
     switch kind {
     case .reads: break
-    case .result, .invalidate, .invalidated: state.touchWritten(part)
+    case .result, .delta, .invalidate, .invalidated: state.touchWritten(part)
     default: state.touch(part)
     }
     if kind == .start { state.expectFrame(to: Int(slot)) }
@@ -158,6 +160,7 @@ extension Replicator {
       discardOutdatedCopies(ifRefused: section, by: slot, part, &shard)
       answered(.position(LogEnd(epoch: section.markEpoch, offset: section.markOffset)), section, slot, part, &shard)
     case .refuse: answered(.refuse(section.markEpoch), section, slot, part, &shard)
+    case .delta: events.append(.delta(DeltaSection(section), slot))
     case .result: remember(section, slot, part, &shard, &results)
     case .reads:
       for index in 0..<section.tagCount { shard.store.markRead(tag: section.tag(index), in: section.partition) }
@@ -225,7 +228,7 @@ extension Replicator {
   }
 
   /// Processes a message from an owner and applies its effect on the log, except for appending records.
-  private mutating func receive(
+  mutating func receive(
     _ message: ReplicationMessage, _ epoch: Epoch, _ stream: UInt32, _ slot: MemberSlot, _ part: Int,
     _ shard: inout Shard
   ) -> PartitionReplication.Action {

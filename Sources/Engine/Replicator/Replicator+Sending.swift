@@ -263,6 +263,7 @@ extension Replicator {
     _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ stream: UInt32, _ follower: Int, _ slot: Int, from: Offset,
     last: Offset, _ read: inout ReadRecords?, isUrgent: Bool, isFirst: Bool = true, _ shard: inout Shard
   ) -> Bool {
+    state.peers[slot]?.pointee.deltas.expire(now: shard.monotonic)
     guard mayTake(slot, part) else { return true }
     let owner = state.owner(part)
     let isAwaited = !isUrgent || owner.pointee.isAwaited(from: from)
@@ -282,6 +283,14 @@ extension Replicator {
       }
       guard shard.store.isNeeded(record, of: id) else { continue }
       let length = record.length
+      if length > DeltaTable.valueCounts.lowerBound, index >= together,
+        sendDelta(of: record, from: covered, part, follower: follower, isAwaited: isAwaited, isFirst: isFirst, &shard)
+      {
+        covered = record.offset.next
+        owner.pointee.didSend(follower, upTo: record.offset, now: shard.monotonic)
+        if record.offset < last, !mayTake(slot, part) { return true }
+        continue
+      }
       if record.room > min(shard.store.largestShared, ReplicationPeer.copiedRecord) && index >= together {
         sendLong(record, from: covered, id, epoch, stream, committed: committed, to: slot, &shard)
         if !isUrgent { state.peers[slot]!.pointee.credit -= length }
@@ -452,6 +461,7 @@ extension Replicator {
   /// The same for records of a partition, which must not overtake one that is being interleaved.
   @inline(__always) private func mayTake(_ slot: Int, _ part: Int) -> Bool {
     mayTake(slot) && !state.peers[slot].unsafelyUnwrapped.pointee.interleaved.contains(part)
+      && !state.peers[slot].unsafelyUnwrapped.pointee.deltas.isFull
   }
 
   /// Finishes the member's current frame, unless it is empty, and hands over its page.
@@ -460,6 +470,7 @@ extension Replicator {
     guard let peer = state.peers[slot], !peer.pointee.writer.pointee.isEmpty else { return }
     let writer = peer.pointee.writer
     peer.pointee.unsent? += writer.pointee.count
+    peer.pointee.hasRelayedDelta = false
     events.append(
       .frame(
         MemberSlot(slot), page: writer.pointee.base, length: writer.pointee.count, sections: writer.pointee.sections))

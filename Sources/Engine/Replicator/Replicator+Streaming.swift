@@ -18,20 +18,42 @@ extension Replicator {
       let records = shard.store.newRecords(of: id, from: from, maximumBytes: ReplicationPeer.copiedRecord),
       let nearest = nearestSteadyFollower(of: owner, sectionBytes: SectionLayout.appendCount &+ records.count)
     else { return false }
+    let mayBeDelta: Bool = records.count > DeltaTable.valueCounts.lowerBound && !state.deltas.isEmpty
+    if mayBeDelta, from < last || records.count > DeltaWindow.smallValue, hasDeltas(in: records, of: id) {
+      return false
+    }
     let (isAwaited, committed) = (owner.pointee.isAwaited(from: from), state[part].replica.committed)
     for index in 0..<owner.pointee.followers.count {
       let (slot, stream) = (Int(owner.pointee.followers[index].slot), owner.pointee.followers[index].stream)
       let peer = state.peers[slot].unsafelyUnwrapped
       if index == nearest || isRare(slot, &shard) { peer.pointee.isAwaited = true }
       if !peer.pointee.isActive { state.activate(slot) }
-      peer.pointee.writer.pointee.append(
-        records: records, from: from, to: last, id, owner.pointee.epoch, stream: stream, committed: committed,
-        isAwaited: isAwaited)
+      if !mayBeDelta
+        || !sendDelta(
+          of: RecordView(records.baseAddress.unsafelyUnwrapped), from: from, part, follower: index,
+          isAwaited: isAwaited, isFirst: false, &shard)
+      {
+        peer.pointee.writer.pointee.append(
+          records: records, from: from, to: last, id, owner.pointee.epoch, stream: stream, committed: committed,
+          isAwaited: isAwaited)
+      }
       owner.pointee.didSend(index, upTo: last, now: shard.monotonic)
     }
     owner.pointee.closeRound()
     shard.store.noteScanned(id)
     return true
+  }
+
+  @inline(never)
+  private func hasDeltas(in records: UnsafeRawBufferPointer, of id: PartitionID) -> Bool {
+    var record: RecordView = RecordView(records.baseAddress!)
+    while record.base < records.baseAddress! + records.count {
+      if record.length > DeltaTable.valueCounts.lowerBound, state.deltas.find(record.revision(in: id)) != nil {
+        return true
+      }
+      record = RecordView(record.base + record.room)
+    }
+    return false
   }
 
   /// As `ReplicationState.nearest`, but nil unless each follower's link and current frame can take the section.

@@ -24,6 +24,8 @@ struct Replicator: ~Copyable {
     case ownersChanged
     /// An owner permits this node to answer a write that it relayed.
     case granted(SectionView, MemberSlot)
+    /// A delta, whose base may be in a request of the member's link.
+    case delta(DeltaSection, MemberSlot)
     /// The copy of a cached key must be dropped.
     case invalidated(hash: UInt64)
     /// A member asks this node to sync its journal up to a position, or reports how far its own is synced.

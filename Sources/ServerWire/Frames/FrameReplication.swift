@@ -30,6 +30,8 @@ import Wire
   case grant = 14
   /// Keys that a replica has read, for the owner's eviction.
   case reads = 15
+  /// One record, most of whose value the receiver has already.
+  case delta = 16
 }
 
 /// The layout of a section, which is about one partition. Little-endian, at multiples of 8 from the frame's start.
@@ -273,6 +275,7 @@ public enum SectionLayout {
     switch kind {
     case .open: return length == 16
     case .reads: return length > 16
+    case .delta: return DeltaSection(section).isSound && isRange(section)
     case .truncate, .position: return length == 32
     case .invalidate: return length == 32 && PartitionID(hash: section.hash) == section.partition
     case .acknowledge, .refuse, .confirm, .confirmed, .invalidated: return length == 24
@@ -294,6 +297,7 @@ public enum SectionLayout {
     switch kind {
     case .start: SectionLayout.resets | SectionLayout.tellsRemovals
     case .append: SectionLayout.isUnawaited
+    case .delta: SectionLayout.isUnawaited | DeltaSection.relayedFlag
     case .acknowledge: SectionLayout.isShort | SectionLayout.isExhausted
     case .position: SectionLayout.lacksMemory
     case .result: SectionLayout.recordMask

@@ -1,0 +1,81 @@
+import ServerWire
+import Topology
+import Wire
+
+/// The recent records that an owner can send as deltas. It is a cache: a record that it lacks is sent whole.
+struct DeltaTable {
+  struct Entry {
+    let revision: Revision
+    let delta: Delta
+    /// Of a relayed value: the member that has it, and the turn in which that is certain (monotonic nanoseconds).
+    var holder: (slot: MemberSlot, turn: UInt64)?
+  }
+
+  private var entries: [Entry?] = []
+
+  /// Shorter values are cheaper to send whole. Longer ones would take a replica too long to rebuild in one turn.
+  @inline(__always) static var valueCounts: ClosedRange<Int> { 512...(1 << 20) }
+  private static var capacity: Int { 1024 }
+
+  @inline(__always) var isEmpty: Bool { entries.isEmpty }
+
+  mutating func insert(_ entry: Entry) {
+    if isEmpty { entries = [Entry?](repeating: nil, count: Self.capacity) }
+    entries[Self.index(entry.revision)] = entry
+  }
+
+  func find(_ revision: Revision) -> Entry? {
+    guard !isEmpty, let entry: Entry = entries[Self.index(revision)], entry.revision == revision else { return nil }
+    return entry
+  }
+
+  private static func index(_ revision: Revision) -> Int {
+    (Int(revision.partition.rawValue) &* 633 &+ Int(truncatingIfNeeded: revision.offset.rawValue)) & (capacity - 1)
+  }
+}
+
+/// Bounds the large values that a member has yet to rebuild from deltas. Their few bytes never congest its link, so it
+/// would otherwise get more than it can apply in one turn.
+struct DeltaWindow {
+  private var unacknowledged: [(part: Int, offset: Offset, bytes: Int)] = []
+  private var bytes: Int = 0
+  /// When they count as lost (monotonic nanoseconds).
+  private var deadline: UInt64 = 0
+
+  /// Values up to this size are not counted.
+  static var smallValue: Int { 16 << 10 }
+
+  @inline(__always) var isEmpty: Bool { bytes == 0 }
+  @inline(__always) var isFull: Bool { bytes >= 1 << 20 }
+
+  mutating func add(_ record: RecordView, of part: Int, now: UInt64) {
+    unacknowledged.append((part, record.offset, record.length))
+    (bytes, deadline) = (bytes + record.length, now + ReplicationState.tick)
+  }
+
+  mutating func acknowledge(_ part: Int, upTo offset: Offset) {
+    unacknowledged.removeAll { $0.part == part && $0.offset <= offset }
+    bytes = unacknowledged.reduce(0) { $0 + $1.bytes }
+  }
+
+  @inline(__always) mutating func expire(now: UInt64) { if !isEmpty, now >= deadline { self = DeltaWindow() } }
+}
+
+extension Delta {
+  /// The common prefix and suffix of a record's value and of the value that it replaces.
+  init(from old: RecordView, to new: RecordView) {
+    typealias Block = SIMD8<UInt64>
+    let (a, b): (UnsafeRawBufferPointer, UnsafeRawBufferPointer) = (old.value, new.value)
+    let (common, step): (Int, Int) = (min(a.count, b.count), MemoryLayout<Block>.size)
+    func isSame(_ first: Int, _ second: Int) -> Bool {
+      (a.loadUnaligned(fromByteOffset: first, as: Block.self) ^ b.loadUnaligned(fromByteOffset: second, as: Block.self))
+        == .zero
+    }
+    var (prefix, suffix): (Int, Int) = (0, 0)
+    while prefix + step <= common, isSame(prefix, prefix) { prefix += step }
+    while prefix < common, a[prefix] == b[prefix] { prefix += 1 }
+    while prefix + suffix + step <= common, isSame(a.count - suffix - step, b.count - suffix - step) { suffix += step }
+    while prefix + suffix < common, a[a.count - suffix - 1] == b[b.count - suffix - 1] { suffix += 1 }
+    self.init(base: .stored(old.offset), prefix: prefix, suffix: suffix)
+  }
+}

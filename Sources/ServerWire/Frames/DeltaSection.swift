@@ -1,0 +1,95 @@
+import Wire
+
+/// How a value is made from a base that the receiver has: the base's prefix, new bytes, and the base's suffix.
+package struct Delta: Equatable {
+  package enum Base: Equatable {
+    /// The key's current record, which has this offset.
+    case stored(Offset)
+    /// The value of a put that the receiver has relayed, named as in a GRANT.
+    case relayed(session: UInt64, request: UInt64, index: UInt16)
+  }
+
+  package let base: Base
+  /// Bytes that are taken from the start and from the end of the base.
+  package let prefix: Int
+  package let suffix: Int
+
+  package init(base: Base, prefix: Int, suffix: Int) { (self.base, self.prefix, self.suffix) = (base, prefix, suffix) }
+
+  /// Bytes of the DELTA section for this record.
+  package func length(for record: RecordView) -> Int {
+    FrameLayout.padded(DeltaSection.headCount + record.length - prefix - suffix)
+  }
+}
+
+/// A DELTA: an APPEND of one put, without the bytes that its `Delta` takes from the base. See the article on frames.
+package struct DeltaSection {
+  package let section: SectionView
+
+  fileprivate static var headCount: Int { 72 }
+  static var relayedFlag: UInt8 { 0x02 }
+
+  package init(_ section: SectionView) { self.section = section }
+
+  package var delta: Delta {
+    let first: UInt64 = section.read(UInt64.self, 40)
+    return Delta(
+      base: section.flags & Self.relayedFlag == 0
+        ? .stored(Offset(first))
+        : .relayed(session: first, request: section.read(UInt64.self, 48), index: section.read(UInt16.self, 68)),
+      prefix: Int(section.read(UInt32.self, 56)), suffix: Int(section.read(UInt32.self, 60)))
+  }
+
+  /// The record up to its value.
+  package var record: RecordView { RecordView(section.base + Self.headCount) }
+
+  /// The bytes between prefix and suffix.
+  package var inserted: UnsafeRawBufferPointer {
+    UnsafeRawBufferPointer(
+      start: record.base + record.valueStart, count: record.value.count - delta.prefix - delta.suffix)
+  }
+
+  /// The record's checksum can only be verified with the base.
+  var isSound: Bool {
+    guard section.length >= Self.headCount else { return false }
+    let start: Int = Int(section.read(UInt32.self, 64))
+    guard start <= section.length - Self.headCount,
+      let record: RecordView = try? RecordView(
+        checkingStart: UnsafeRawBufferPointer(start: self.record.base, count: start))
+    else { return false }
+    return record.isPut && !record.isContinued && record.keyCount > 0 && record.offset == section.end
+      && record.offset >= section.offset
+      && record.mayBelong(to: section.partition) && delta.prefix + delta.suffix <= record.value.count
+      && delta.length(for: record) == section.length
+  }
+}
+
+extension SectionWriter {
+  /// Adds a DELTA, which covers the offsets from `first` to that of the record.
+  package mutating func append(
+    _ record: RecordView, as delta: Delta, from first: Offset, _ partition: PartitionID, _ epoch: Epoch, stream: UInt32,
+    committed: Offset, isAwaited: Bool
+  ) {
+    let (flag, name, request, index): (UInt8, UInt64, UInt64, UInt16) =
+      switch delta.base {
+      case .stored(let offset): (0, offset.rawValue, 0, 0)
+      case .relayed(let session, let request, let index): (DeltaSection.relayedFlag, session, request, index)
+      }
+    let (length, start): (Int, Int) = (delta.length(for: record), record.valueStart)
+    let section: UnsafeMutableRawPointer = begin(
+      .delta, partition, epoch, stream, flags: flag | (isAwaited ? 0 : SectionLayout.isUnawaited), length: length)
+    SectionLayout.store(first.rawValue, at: 16, of: section)
+    SectionLayout.store(record.offset.rawValue, at: 24, of: section)
+    SectionLayout.store(committed.rawValue, at: 32, of: section)
+    SectionLayout.store(name, at: 40, of: section)
+    SectionLayout.store(request, at: 48, of: section)
+    SectionLayout.store(UInt32(delta.prefix), at: 56, of: section)
+    SectionLayout.store(UInt32(delta.suffix), at: 60, of: section)
+    SectionLayout.store(UInt32(start), at: 64, of: section)
+    SectionLayout.store(UInt32(index), at: 68, of: section)
+    SectionLayout.store(0 as UInt64, at: length - 8, of: section)
+    (section + DeltaSection.headCount).copyMemory(from: record.base, byteCount: start)
+    (section + DeltaSection.headCount + start).copyMemory(
+      from: record.base + start + delta.prefix, byteCount: record.value.count - delta.prefix - delta.suffix)
+  }
+}
