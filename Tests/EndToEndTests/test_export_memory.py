@@ -1,4 +1,4 @@
-"""`kvd export` of partitions that don't fit into its memory."""
+"""`kvd export` and `kvd import` of data that doesn't fit into their memory."""
 
 import json
 import struct
@@ -55,3 +55,10 @@ def test_a_large_partition_with_amendments(tmp_path, has_folder):
     assert process.returncode == 0 and sorted(rows) == [("0", large), ("1", b"newer"), ("2", large), ("new", b"v")]
     assert (peak < 100 << 10 and not errors) if has_folder else b"TMPDIR" in errors
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_stray_quote_in_a_large_file_is_reported():
+    rows = b'key,value\na,"open\n' + (b"k," + b"x" * 1000 + b"\n") * 200_000
+    result = subprocess.run(["prlimit", f"--data={256 << 20}", BINARY, "import", "--dry-run"], input=rows,
+                            capture_output=True, check=False)
+    assert result.returncode == 1 and b"line 2: the row is too long" in result.stderr

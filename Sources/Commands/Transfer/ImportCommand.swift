@@ -36,8 +36,13 @@ struct ImportCommand: ClientCommand {
 
   /// Bytes that are read at once.
   private static var chunkSize: Int { 256 << 10 }
-  /// Enough for the largest value with every byte escaped.
-  private static var maximumRowSize: Int { 400 << 20 }
+  /// Enough for the largest value with every byte escaped, if memory permits: a row is copied several times.
+  private static let maximumRowSize: Int = [RLIMIT_DATA, RLIMIT_AS].reduce(
+    min(400 << 20, MemoryBound.current().bytes / 8)
+  ) { size, resource in
+    var limit: rlimit = rlimit()
+    return getrlimit(__rlimit_resource_t(resource.rawValue), &limit) == 0 ? min(size, Int(limit.rlim_cur / 8)) : size
+  }
 
   func validate() throws {
     _ = try (map.map(mapPath), ttl.map(parseTimeToLive), layout(), delimiterByte())
@@ -129,7 +134,9 @@ struct ImportCommand: ClientCommand {
       buffer.removeFirst(consumed ?? 0)
       incompleteSize = buffer.count
       guard incompleteSize < Self.maximumRowSize else {
-        throw ClientFailure(description: "line \(parser?.line ?? 1): the row is too long, or a quote is never closed.")
+        throw ClientFailure(
+          description:
+            "line \(parser?.line ?? 1): the row is too long for the available memory, or a quote is never closed.")
       }
       if chunk.isEmpty || isIdle { try importer.flush() }
       if chunk.isEmpty { return }
