@@ -465,6 +465,7 @@ paths:
           $ref: '#/components/responses/Methods'
   /v1/maps/{map}/{key}:
     summary: A key of any map. `default` is the map of `/{key}`.
+    description: If the key in the path is `_`, the query parameter `key` may name another one.
     parameters:
       - $ref: '#/components/parameters/map'
       - $ref: '#/components/parameters/key'
@@ -906,6 +907,8 @@ paths:
         The request's `timeout` and Idempotency-Key apply to each operation, as do `w` and `read` unless the operation
         sets its own. A retry with the same Idempotency-Key applies no operation twice, even if only part of the batch
         was executed. With an Idempotency-Key, a batch can have up to `limits.idempotencyKeys` writes per partition.
+
+        The manual describes the binary format, `application/vnd.kvd.batch`, and its parameters.
       parameters:
         - $ref: '#/components/parameters/w'
         - $ref: '#/components/parameters/sync'
@@ -2813,6 +2816,9 @@ components:
           type: integer
           minimum: 400
           maximum: 599
+        code:
+          description: A stable name for the cause, such as `condition-failed` or `lapsed`.
+          type: string
         detail:
           type: string
           minLength: 10
@@ -3157,6 +3163,9 @@ components:
         base64:
           description: The value isn't UTF-8 and is base64-encoded.
           type: boolean
+        code:
+          description: As in a problem document; absent with status 404.
+          type: string
         detail:
           type: string
       additionalProperties: false

@@ -90,7 +90,7 @@ struct DedupModelTests {
         result.value.withUnsafeBytes { value in
           var saved = isPlain ? OperationResult(stored: .created, basis) : OperationResult(Problem(.conflict, ""))
           saved.value = value
-          _ = dedup.remember(
+          dedup.remember(
             key, basis.partition, Fingerprint(told: result.fingerprint), saved, basis: basis, now: now, limits: limits
           )
         }
@@ -117,7 +117,7 @@ struct DedupModelTests {
     /// What is wrong with all that a follower would be told, or within; nil if nothing is.
     func problem() -> String? {
       for partition in 0..<5 {
-        var (number, told) = (0, [[UInt8]]())
+        var (number, told) = (SavedCursor(), [[UInt8]]())
         while let result = dedup.next(&number, of: PartitionID(UInt16(partition)), now: now) {
           told.append([UInt8](result.key))
         }

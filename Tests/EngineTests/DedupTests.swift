@@ -20,7 +20,7 @@ struct DedupTests {
       var result = OperationResult(status: .ok)
       result.value = value
       Array(key.utf8).withUnsafeBytes {
-        _ = dedup.remember($0, basis.partition, Fingerprint(told: 1), result, basis: basis, now: now, limits: limits)
+        dedup.remember($0, basis.partition, Fingerprint(told: 1), result, basis: basis, now: now, limits: limits)
       }
     }
   }

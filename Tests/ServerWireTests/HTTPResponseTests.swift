@@ -169,10 +169,11 @@ struct HTTPResponseTests {
       detail.withUnsafeBufferPointer { ProblemDetails.write(.notFound, detail: $0.baseAddress!, $0.count, into: room) }
     }
     #expect(
-      text == #"{"type":"about:blank","title":"Not Found","status":404,"detail":"say \"hi\" \\ \n\u0001é"#
+      text
+        == #"{"type":"about:blank","title":"Not Found","status":404,"code":"error","detail":"say \"hi\" \\ \n\u0001é"#
         + "\u{FFFD}\"}\n")
     #expect(
       written { ProblemDetails.write(.badRequest, "no", into: $0) }
-        == #"{"type":"about:blank","title":"Bad Request","status":400,"detail":"no"}"# + "\n")
+        == #"{"type":"about:blank","title":"Bad Request","status":400,"code":"error","detail":"no"}"# + "\n")
   }
 }

@@ -1,0 +1,42 @@
+"""Replicas rebuild edited and relayed values from deltas."""
+
+import json
+import os
+import re
+
+import pytest
+
+from maps import settled_nodes
+
+
+@pytest.fixture(scope="module")
+def nodes(io):
+    with settled_nodes(io, 3, memory="128MiB") as started:
+        yield started
+
+
+def total(nodes, metric):
+    return sum(int(re.search(rf"\n{metric} (\d+)", node.call("GET", "/metrics").body.decode())[1]) for node in nodes)
+
+
+@pytest.mark.parametrize("size", [600, 20_000, 1_000_000])
+def test_edits_reach_all_copies_as_deltas(nodes, key, size):
+    document = {"a": os.urandom(size // 4).hex(), "n": 9, "z": os.urandom(size // 4).hex()}
+    assert nodes[0].call("PUT", f"{key}?w=all", json.dumps(document, separators=(",", ":"))).status == 201
+    before = total(nodes, "kvd_deltas_total")
+    edits = [("op=incr&at=/n", b""), ("op=touch&ttl=1h", b""), ("op=incr&at=/n&by=-5", b""), ("op=append", b"\n")]
+    for index, (query, body) in enumerate(edits):
+        assert nodes[index % 3].call("POST", f"{key}?{query}&w=all", body).status == 200
+    for node in nodes:
+        assert node.call("GET", key).body.decode() == json.dumps({**document, "n": 5}, separators=(",", ":")) + "\n"
+    assert (total(nodes, "kvd_deltas_total") - before, total(nodes, "kvd_delta_failures_total")) == (2 * len(edits), 0)
+
+
+@pytest.mark.parametrize("size", [600, 20_000, 500_000])
+def test_a_relayed_value_is_not_sent_back(nodes, key, size):
+    before = total(nodes, "kvd_deltas_total")
+    for node in nodes:
+        value = os.urandom(size)
+        revision = node.call("PUT", key, value).header("etag").strip('"')
+        assert all(each.call("GET", f"{key}?min-revision={revision}").body == value for each in nodes)
+    assert (total(nodes, "kvd_deltas_total") - before, total(nodes, "kvd_delta_failures_total")) == (2, 0)

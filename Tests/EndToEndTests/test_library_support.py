@@ -1,0 +1,132 @@
+"""What nodes offer to libraries: session keys, error codes, binary batches, keys in the query and upgrades."""
+
+import io as streams
+import os
+import struct
+from urllib.parse import quote
+
+import pytest
+
+import frames
+from http1 import request
+from maps import call, configure, settled_nodes
+from node import until
+
+BINARY = "application/vnd.kvd.batch"
+
+
+@pytest.fixture(scope="module")
+def nodes(io):
+    with settled_nodes(io, 3, memory="128MiB") as started:
+        yield started
+
+
+@pytest.fixture
+def session():
+    name = os.urandom(6).hex()
+    return lambda sequence, floor: {"Idempotency-Key": f"kvd~{name}{sequence:08x}{floor:08x}"}
+
+
+def encode(keys, values=()):
+    parts = [*keys, *values]
+    return struct.pack(f">I{len(parts)}I", len(keys), *map(len, parts)) + b"".join(parts)
+
+
+def batch(client, query, keys, values=(), headers=None):
+    """The statuses, codes, revisions and bodies of a binary batch."""
+    response = client.call("POST", f"/v1/batch?{query}", encode(keys, values), {"Content-Type": BINARY, **(headers or {})})
+    assert (response.status, response.header("content-type")) == (200, BINARY), response.body
+    body, count = streams.BytesIO(response.body), len(keys)
+    assert body.read(4) == struct.pack(">I", count)
+    statuses = list(struct.unpack(f">{count}H", body.read(2 * count)))
+    codes = list(body.read(2 * count)[count:])
+    revisions = list(struct.iter_unpack(">IIQ", body.read(16 * count)))
+    bodies = list(map(body.read, struct.unpack(f">{count}I", body.read(4 * count))))
+    assert body.read() == b""
+    return statuses, codes, revisions, bodies
+
+
+def test_an_acknowledged_write_is_never_applied_again(nodes, key, session):
+    for target in f"{key}?op=incr", f"/v1/logs{key}":
+        body, first = (b"", 1) if "incr" in target else (b"message", 3)
+        results = [node.call("POST", target, body, session(first, first)) for node in nodes]
+        assert {(each.status, each.body) for each in results} == {(201, results[0].body)}
+        assert nodes[0].call("POST", target, body, session(first + 1, first + 1)).status < 300
+        for node in nodes:
+            assert node.call("POST", target, body, session(first, first)).problem(422)["code"] == "acknowledged"
+    assert nodes[0].call("GET", f"{key}?read=linearizable").body == b"2"
+    assert len(call(nodes[0], "GET", f"/v1/logs{key}")["messages"]) == 2
+
+
+def test_a_relayed_failure_keeps_its_code(nodes, key):
+    lock = "PUT", f"{key}?ttl=1m", b"", {"If-None-Match": "*", "Idempotency-Key": key}
+    assert nodes[0].call(*lock).status == 201
+    assert nodes[0].call("PUT", key, b"other").status == 200
+    for node in nodes:
+        assert node.call(*lock).problem(412)["code"] == "lapsed"
+        assert node.call("PUT", key, b"", {"If-None-Match": "*"}).problem(412)["code"] == "condition-failed"
+
+
+@pytest.mark.parametrize("count", [0, 3, 3000])
+@pytest.mark.parametrize("mode", ["replicated", "atomic"])
+def test_binary_batches_keep_all_bytes(nodes, map_path, space, session, count, mode):
+    configure(nodes[0], map_path, mode=mode)
+    keys, values = [f"é/{n}".encode() for n in range(count)], [os.urandom(n % 300) for n in range(count)]
+    put = f"op=put&map={space}&ttl=1h&type=image%2Fx-test", keys, values, session(1, 1)
+    written = batch(nodes[0], *put)
+    assert written[0] == [201] * count and batch(nodes[1], *put) == written
+    assert batch(nodes[2], f"op=get&map={space}&read=committed", keys) == ([200] * count, *written[1:3], values)
+    for key in keys[-1:]:
+        stored = nodes[0].call("GET", f"{map_path}/{quote(key)}")
+        assert stored.header("content-type") == "image/x-test" and stored.header("kvd-ttl")
+    assert batch(nodes[1], f"op=delete&map={space}", [b"", b"\xff", b"none", *keys])[0] == [400, 400, 404] + [204] * count
+
+
+def test_a_malformed_binary_batch_changes_nothing(nodes, map_path, space):
+    good = encode([b"k"], [b"v"])
+    cases = [("op=put", body) for body in (b"", good[:-1], good + b"x", b"\xff" * 12)]
+    cases += [(query, good) for query in ("w=1", "op=incr", "op=put&ttl=0", "op=put&atomic=true", "op=put&type=%00")]
+    for query, body in cases:
+        nodes[0].call("POST", f"/v1/batch?map={space}&{query}", body, {"Content-Type": BINARY}).problem(400)
+    assert call(nodes[0], "GET", f"{map_path}?read=committed")["keys"] == []
+
+
+@pytest.mark.parametrize("size", [1, 100_000])
+def test_a_key_in_the_query_is_not_normalized(nodes, map_path, size):
+    key = "../a//b%2F &+é"
+    target = f"{map_path}/_?key={quote(key, safe='')}"
+    assert nodes[0].call("PUT", f"{target}&w=all", b"v" * size).status == 201
+    assert nodes[1].call("GET", target).body == nodes[2].call("GET", f"{map_path}/{quote(key, safe='')}").body == b"v" * size
+    nodes[0].call("GET", f"{map_path}/_").problem(404)
+    for wrong in "other?key=a", "_?key=", "_?key=%ff", "_?key=a&key=b":
+        nodes[0].call("PUT", f"{map_path}/{wrong}", b"").problem(400)
+
+
+def test_only_clients_can_upgrade_to_frames(nodes, key):
+    def upgrade():
+        wire = frames.FrameConnection(nodes[0].address, greet=False)
+        wire.send(request("GET", "/v1/frames", headers={"Connection": "Upgrade", "Upgrade": "kvd"}))
+        assert wire.socket.recv(1000).startswith(b"HTTP/1.1 101 ")
+        return wire
+
+    nodes[0].call("GET", "/v1/frames").problem(400)
+    with upgrade() as client, upgrade() as peer:
+        client.greet()
+        assert client.put(key[1:].encode(), b"v").status == 201
+        peer.send(frames.hello(peer.sender, client.cluster, client.node, role=2))
+        assert "role" in peer.closed().sentence
+    assert nodes[0].call("GET", key).body == b"v"
+
+
+@pytest.mark.extended
+def test_one_client_cannot_use_up_the_memory_for_results(io, session):
+    keys = [b"%d" % n for n in range(5000)]
+    with settled_nodes(io, 3, "--cores", "1", memory="32MiB") as nodes, nodes[0].connect() as busy:
+        def is_refused():
+            return set(batch(busy, "op=put", keys, keys, {"Idempotency-Key": os.urandom(100).hex()})[1]) == {4}
+
+        until(is_refused, "the busy client is refused", 25, every=0)
+        for n in range(1, 100):
+            for headers in {"Idempotency-Key": f"quiet-{n}"}, session(n, n):
+                assert nodes[n % 3].call("POST", f"/{n}?op=incr", b"", headers).status == 200
+        assert len(nodes[0].events_named("no memory for more idempotency keys")) == 1
