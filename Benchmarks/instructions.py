@@ -5,19 +5,23 @@ Valgrind counts them, so on a quiet machine they differ by less than 1 % from ru
 small changes show that no timing can tell from noise. The kernel's work isn't among them.
 
 With three nodes they differ by some 3 %: how many requests share a turn depends on how fast the other two answer.
+The cases in frames need the tests' packages: run them with .build/venv/bin/python.
 """
 
 import argparse
 import subprocess
+import sys
 import tempfile
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import Any
 
-from harness import callgrind, clusters, machine, scripted, servers
-from harness.load import Load, LoadFailed, fill, measure
+from harness import callgrind, clusters, machine, replay, scripted, servers
+from harness.bulk import Bulk
+from harness.load import Load, LoadFailed, fill, measure, overwrite
 
 PAGE = 100
 KEYS = Load(keys=1000, connections=1)
@@ -26,9 +30,9 @@ PAGES = Load(workload="get", keys=800, connections=1, prefix=f"v1/logs/load?limi
 OWNED = Load(workload="put", keys=1, connections=1)
 CLIENTS = 10
 # A new cluster keeps checking its partitions for a moment, which is no cost of a request.
-SETTLE_SECONDS = 2
-# Of any keys, through one of three nodes, all of which are counted.
-REPLICATED = Load(workload="put", keys=10_000, pipeline=16)
+SETTLE_SECONDS = 12
+REPLICATED = Load(workload="put", keys=10_000)
+LINEARIZABLE = Load(keys=10_000)
 # What is measured, how often, and how many of them a request counts for.
 CASES = {
     "GET": (KEYS, 20_000, 1),
@@ -36,13 +40,22 @@ CASES = {
     "PUT": (KEYS.but(workload="put"), 20_000, 1),
     "PUT, 16 pipelined": (KEYS.but(workload="put", pipeline=16), 100_000, 1),
     "PUT, at its owner of three nodes": (OWNED, 30_000, 1),
-    "replicated PUT, 16 pipelined": (REPLICATED, 60_000, 1),
     "append to a log, 16 pipelined": (KEYS.but(workload="append", pipeline=16), 100_000, 1),
     f"message of a log, in pages of {PAGE}": (PAGES, 5000, PAGE),
     "realistic GET, pipelined": (scripted.realistic("GET"), 300, scripted.KEYS),
     "realistic PUT, pipelined": (scripted.realistic("PUT"), 300, scripted.KEYS),
     f"get in a batch of {scripted.KEYS}": (scripted.batch("get"), 300, scripted.KEYS),
     f"put in a batch of {scripted.KEYS}": (scripted.batch("put"), 300, scripted.KEYS),
+}
+# Requests for any keys, through one of three nodes, all of which are counted.
+CLUSTER_CASES = {
+    "replicated PUT, 16 pipelined": (REPLICATED.but(pipeline=16), 60_000, 1),
+    "replicated PUT of 100 B": (REPLICATED, 20_000, 1),
+    "replicated PUT of 10 kB": (REPLICATED.but(keys=2000, value=10_000), 6000, 1),
+    "linearizable GET, 16 pipelined": (LINEARIZABLE, 32_000, 1),
+    **{f"bulk write in {form}, {keys}": (Bulk(in_frames, has_session), 300, scripted.KEYS)
+       for form, in_frames in (("frames", True), ("a binary batch", False))
+       for keys, has_session in (("with session keys", True), ("without keys", False))},
 }
 
 
@@ -54,9 +67,18 @@ def alone(binary, counted, cores):
     return servers.Server("kvd counted", command, port, peer_port=peer, ready="/readyz")
 
 
+@contextmanager
 def cluster(binary, counted, cores):
     """Three nodes, the first of which are counted."""
-    return clusters.kvd_nodes(memory="256MiB", binary=binary, before=counted, options=["--io", "epoll"], threads=cores)
+    slowly = callgrind.slow_clock(binary.parent)
+    before = [[*slowly, *command] for command in [*counted, [], []]]
+    with clusters.kvd_nodes(memory="256MiB", binary=binary, before=before, options=["--io", "epoll"], threads=cores,
+                            seconds=120) as nodes:
+        try:
+            time.sleep(SETTLE_SECONDS)
+            yield nodes
+        finally:
+            nodes.kill()
 
 
 def prepare(server, load, count):
@@ -83,17 +105,35 @@ def prepare(server, load, count):
 
 def profile(binary, load, count, cores):
     """What each function of the server takes for one request, by name."""
-    with ExitStack() as folders:
-        counters = [callgrind.Counter(folders.enter_context(tempfile.TemporaryDirectory()))
-                    for _ in range(3 if load is REPLICATED else 1)]
-        start = cluster if load is OWNED or load is REPLICATED else alone
-        with start(binary, [counter.command for counter in counters], cores) as server, ExitStack() as counting:
+    with tempfile.TemporaryDirectory() as folder:
+        counter = callgrind.Counter(folder)
+        start = cluster if load is OWNED else alone
+        with start(binary, [counter.command], cores) as server:
             run = prepare(server, load, count)
-            if start is cluster:
-                time.sleep(SETTLE_SECONDS)
+            with counter.counts(server.pid):
+                run()
+        return {name: spent / count for name, spent in counter.functions().items()}
+
+
+def send(server: Any, load: Load | Bulk, count: int) -> None:
+    if isinstance(load, Bulk):
+        load.run(server, count)
+    elif load is LINEARIZABLE:
+        replay.linearizable(load.keys, count).run(server, None)
+    else:
+        measure(server, load.but(records=count, seed=count), None)
+
+
+def profile_cluster(binary: Path, load: Load | Bulk, count: int, cores: int) -> dict[str, float]:
+    """Like `profile`, summed over three nodes whose logs have stopped growing."""
+    with ExitStack() as folders:
+        counters = [callgrind.Counter(folders.enter_context(tempfile.TemporaryDirectory())) for _ in range(3)]
+        with cluster(binary, [counter.command for counter in counters], cores) as server, ExitStack() as counting:
+            (fill if load is LINEARIZABLE else overwrite)(server, REPLICATED if isinstance(load, Bulk) else load)
+            send(server, load, count // 10)
             for counter, pid in zip(counters, server.pids):
                 counting.enter_context(counter.counts(pid))
-            run()
+            send(server, load, count)
         total = sum((counter.functions() for counter in counters), Counter())
         return {name: spent / count for name, spent in total.items()}
 
@@ -121,20 +161,21 @@ def main():
     parser.add_argument("--functions", type=int, default=0, metavar="N", help="list the N functions that differ most")
     parser.add_argument("--cores", type=int, default=1, help="of each node")
     options = parser.parse_args()
-    print(f"{'instructions for a':40}", *(f"{binary[-20:]:>20}" for binary in options.binary))
+    print(f"{'instructions for a':48}", *(f"{binary[-20:]:>20}" for binary in options.binary))
     with tempfile.TemporaryDirectory() as folder:
         copies = [readable(binary, folder) for binary in options.binary]
-        for name, (load, count, parts) in CASES.items():
+        for name, (load, count, parts) in (CASES | CLUSTER_CASES).items():
             if options.case not in name:
                 continue
-            profiles = []
+            profiles, take = [], profile_cluster if name in CLUSTER_CASES else profile
             for copy in copies:
                 try:
-                    profiles.append(profile(copy, load, count, options.cores))
-                except LoadFailed:
+                    profiles.append(take(copy, load, count, options.cores))
+                except LoadFailed as error:
+                    print(error, file=sys.stderr)
                     profiles.append({})  # it can't be asked for that
             sums = [f"{sum(each.values()) / parts:,.0f}" if each else "-" for each in profiles]
-            print(f"{name:40}", *(f"{each:>20}" for each in sums), flush=True)
+            print(f"{name:48}", *(f"{each:>20}" for each in sums), flush=True)
             if options.functions:
                 print_functions(profiles, options.functions)
 

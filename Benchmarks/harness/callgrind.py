@@ -45,6 +45,13 @@ class Counter:
         return spent
 
 
+def slow_clock(folder: Path) -> list[str]:
+    """Builds slow_clock.c in the folder. Returns the words that run a command with it."""
+    library, source = folder / "slow_clock.so", Path(__file__).with_name("slow_clock.c")
+    subprocess.run(["clang", "-O2", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, source], check=True)
+    return ["env", f"LD_PRELOAD={library}"]
+
+
 def demangled(names):
     """What Swift's functions are called in the source."""
     run = subprocess.run(["swift", "demangle", "-compact", "-simplified"], input="\n".join(names), text=True,

@@ -41,6 +41,11 @@ class Cluster:
         return [Cluster(self.name, self.members[number:] + self.members[:number], None)
                 for number in range(len(self.members))]
 
+    def kill(self) -> None:
+        """Ends the servers without the time that they take to hand over their data."""
+        for member in self.members:
+            member.process.kill()
+
     def __enter__(self):
         return self
 
@@ -48,7 +53,7 @@ class Cluster:
         self._stack.close()
 
 
-def started(name, starts, ready, kind=Cluster, folder=None):
+def started(name, starts, ready, kind=Cluster, folder=None, seconds=30):
     """A cluster of servers, each from a function, once `ready(cluster)` is true; nothing is left if that fails."""
     with ExitStack() as stack:
         if folder:
@@ -61,7 +66,7 @@ def started(name, starts, ready, kind=Cluster, folder=None):
                 member.check_running()
             return ready(cluster)
 
-        wait_until(f"{name}: not ready", is_ready)
+        wait_until(f"{name}: not ready", is_ready, seconds)
         cluster._stack = stack.pop_all()
         return cluster
 
@@ -117,7 +122,7 @@ class KVDCluster(Cluster):
         raise RuntimeError("the first node owns no log")
 
 
-def kvd_nodes(count=3, memory="4GiB", binary=None, before=(), options=(), threads=1, disk=None):
+def kvd_nodes(count=3, memory="4GiB", binary=None, before=(), options=(), threads=1, disk=None, seconds=30):
     """Nodes of the shipped binary, or of another one, that find each other and hold each key `count` times. `before`
     has the words in front of the first nodes' commands, for a tool that watches them; `options` are more of all.
     With `disk`, each has a temporary data directory below that folder."""
@@ -134,7 +139,7 @@ def kvd_nodes(count=3, memory="4GiB", binary=None, before=(), options=(), thread
             command += ["--data-dir", folder / str(number)]
         starts.append(lambda number=number, command=command, port=port, peer=peer: Server(
             f"kvd node {number}", command, port, peer_port=peer))
-    return started(f"kvd, {count} nodes", starts, KVDCluster.is_in_step, KVDCluster, folder)
+    return started(f"kvd, {count} nodes", starts, KVDCluster.is_in_step, KVDCluster, folder, seconds)
 
 
 def kvd_command(port, peer, memory, name, join, binary=None, threads=1):

@@ -3,6 +3,7 @@
 import json
 import subprocess
 from dataclasses import dataclass, replace
+from typing import Any
 
 from . import machine
 
@@ -107,3 +108,19 @@ def measure(server, load, seconds, on=machine.LOAD_CORE):
         if report[wrong]:
             raise LoadFailed(f"{server.name}: {report[wrong]} {wrong} ({report['statuses']})")
     return report
+
+
+def overwrite(cluster: Any, load: Load) -> None:
+    """Writes the load's keys until kvd's logs stop growing. Until then, writes pay for page faults, not compaction."""
+    def log_bytes() -> float:
+        return float(sum(cluster.members[0].metric(f"kvd_log_{kind}_bytes") for kind in ("live", "dead")))
+
+    fill(cluster, load)
+    records = max(load.keys // 2, 2 * MILLION // (load.value + 50))
+    writes = Load("put", load.keys, load.value, connections=4, pipeline=max(1, 25_000 // load.value), records=records)
+    for seed in range(100, 200):
+        before = log_bytes()
+        measure(cluster, writes.but(seed=seed), None)
+        if log_bytes() - before < records * load.value / 10:
+            return
+    raise LoadFailed(f"the logs of {cluster.name} keep growing")

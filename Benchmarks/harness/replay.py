@@ -79,6 +79,14 @@ def realistic(is_write: bool, keys: int, is_valkey: bool) -> Replay:
     return Replay(_messages(keys, 16, lambda numbers: b"".join(map(one, numbers))), 16, marker)
 
 
+def linearizable(keys: int, count: int) -> Replay:
+    """`count` GETs of the keys that `kvd bench` writes, sixteen pipelined."""
+    def encode(numbers: Sequence[int]) -> bytes:
+        return b"".join(scripted.request("GET", f"/key-{number % keys:012}?read=linearizable") for number in numbers)
+
+    return Replay(_messages(count, 16, encode), 16, b"HTTP/1.1 200")
+
+
 def batch(is_write: bool, keys: int, is_valkey: bool) -> Replay:
     """`/v1/batch`, MSET or MGET."""
     def encode(numbers: Sequence[int]) -> bytes:
