@@ -17,7 +17,7 @@ extension Raft {
 
   /// Sends every follower a heartbeat with what it lacks; learners get every second one, unless they wait for one.
   mutating func heartbeat(_ now: UInt64) {
-    nextHeartbeat = now + settings.heartbeat
+    nextHeartbeat = TimerGrid.next(after: now, period: settings.heartbeat)
     heartbeatCount += 1
     // The word may have been lost, and until another one leads nothing is decided.
     if isAbdicating, let transferTarget { send(.timeoutNow(term), to: transferTarget) }

@@ -171,8 +171,7 @@ package struct Membership: Sendable {
       }
       subjects[place].sequence &+= 2
       subjects[place].isAnswered = false
-      // A little chance keeps pings of different nodes from falling together.
-      subjects[place].nextPing = now + settings.ping - chance.below(settings.ping / 16)
+      subjects[place].nextPing = TimerGrid.next(after: now, period: settings.ping)
       let subject = subjects[place]
       output.append((subject.id, subject.address, .ping(probe(subject.sequence, about: place))))
     }

@@ -210,8 +210,10 @@ extension Core {
       min(
         shard.deadline(limits.linkSilence, after: link.pointee.heard),
         link.pointee.isWanted ? .max : link.pointee.since + UInt64(limits.shutdownTimeout),
-        link.pointee.pingTime(
-          hasSent: connections.find(link.pointee.connection!)?.pointee.peer?.pointee.hasSent == true, limits))
+        TimerGrid.align(
+          link.pointee.pingTime(
+            hasSent: connections.find(link.pointee.connection!)?.pointee.peer?.pointee.hasSent == true, limits),
+          period: UInt64(limits.linkPing)))
     }
   }
 

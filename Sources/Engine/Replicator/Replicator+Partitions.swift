@@ -251,7 +251,7 @@ extension Replicator {
 
   /// Performs periodic work, such as retrying unresponsive followers and updating control plane requests.
   mutating func tick(_ shard: inout Shard, _ results: inout Dedup) {
-    state.nextTick = shard.monotonic + ReplicationState.tick
+    state.nextTick = TimerGrid.next(after: shard.monotonic, period: ReplicationState.tick)
     if !shard.store.isEvicting {
       if shard.store.isShort { shard.noteFull(shard.cluster.node) }
       for case let peer? in state.peers where peer.pointee.isShort { shard.noteFull(peer.pointee.node) }

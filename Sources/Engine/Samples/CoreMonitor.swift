@@ -54,7 +54,7 @@ package struct CoreMonitor: Sendable {
       (deadline, earliest) = (.max, .max)
     } else {
       let period = links.all.isEmpty ? CoreMonitor.idlePeriod : min(ping, CoreMonitor.idlePeriod)
-      deadline = min(next, now + period)
+      deadline = min(next, TimerGrid.align(now + period, period: period))
       earliest = min(deadline, now + period / 2)
     }
     var found = LocalFaults(links: bad, stalledCores: stalled)
