@@ -4,7 +4,7 @@ import Basics
 /// duplicated long after they were acknowledged.
 final class RetryAudit {
   /// By sequence, from 1.
-  fileprivate var requests: [[UInt8]] = []
+  fileprivate var requests: [(key: String, bytes: [UInt8])] = []
   fileprivate var unfinished: [Int] = []
   fileprivate(set) var confirmed: [Int] = []
   /// Duplicates that were refused because they had been acknowledged.
@@ -21,9 +21,8 @@ final class RetryAudit {
     let sequence: Int = requests.count + 1
     unfinished.append(sequence)
     let key: String = "kvd~simulated-id\(10_000_000 + sequence)\(10_000_000 + unfinished[0])"
-    requests.append(
-      Session.request(
-        "POST", "/entries\(sequence % Self.keys)?op=append", Self.entry(sequence), field: "Idempotency-Key: \(key)"))
+    let target: String = "/entries\(sequence % Self.keys)?op=append"
+    requests.append((key, Session.request("POST", target, Self.entry(sequence), field: "Idempotency-Key: \(key)")))
   }
 }
 
@@ -43,8 +42,9 @@ extension World {
   }
 
   private mutating func sendEntry(_ sequence: Int, _ host: Int, _ run: MixedRun) {
-    checker.asked(toWrite: RetryAudit.entry(sequence), host)
-    openSession(host, [run.retries.requests[sequence - 1]]) { world, responses in
+    let (key, request): (String, [UInt8]) = run.retries.requests[sequence - 1]
+    checker.asked(toWrite: key, host)
+    openSession(host, [request]) { world, responses in
       guard let status: Int = responses.first?.status else { return }
       guard let index: Int = run.retries.unfinished.firstIndex(of: sequence) else {
         if status == 422 { run.retries.lateDuplicates += 1 }
