@@ -9,6 +9,7 @@ The cases in frames need the tests' packages: run them with .build/venv/bin/pyth
 """
 
 import argparse
+import json
 import subprocess
 import sys
 import tempfile
@@ -30,7 +31,7 @@ PAGES = Load(workload="get", keys=800, connections=1, prefix=f"v1/logs/load?limi
 OWNED = Load(workload="put", keys=1, connections=1)
 CLIENTS = 10
 # A new cluster keeps checking its partitions for a moment, which is no cost of a request.
-SETTLE_SECONDS = 12
+SETTLE_SECONDS = 6
 REPLICATED = Load(workload="put", keys=10_000)
 LINEARIZABLE = Load(keys=10_000)
 # What is measured, how often, and how many of them a request counts for.
@@ -67,6 +68,14 @@ def alone(binary, counted, cores):
     return servers.Server("kvd counted", command, port, peer_port=peer, ready="/readyz")
 
 
+def settle(nodes: clusters.KVDCluster) -> None:
+    """Waits until the topology has stopped changing."""
+    known, epoch = None, 0
+    while epoch != known:
+        time.sleep(SETTLE_SECONDS)
+        known, epoch = epoch, json.loads(nodes.ask("GET", "/v1/cluster")[1])["epoch"]
+
+
 @contextmanager
 def cluster(binary, counted, cores):
     """Three nodes, the first of which are counted."""
@@ -75,7 +84,7 @@ def cluster(binary, counted, cores):
     with clusters.kvd_nodes(memory="256MiB", binary=binary, before=before, options=["--io", "epoll"], threads=cores,
                             seconds=120) as nodes:
         try:
-            time.sleep(SETTLE_SECONDS)
+            settle(nodes)
             yield nodes
         finally:
             nodes.kill()

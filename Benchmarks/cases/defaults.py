@@ -8,7 +8,7 @@ import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from functools import partial
 from typing import Any
 
@@ -66,7 +66,7 @@ class Comparison:
             for name in list(self.servers)[::-1 if number % 2 else 1]:
                 self._costs[name].append(cost(self.servers[name], partial(send, name)))
         for name in self.servers:
-            cpu, *others = (self.samples(name, field) for field in ("cpu", "busiest_thread", "switches", "segments"))
+            cpu, *others = (self.samples(name, field.name) for field in fields(Cost))
             self.result.rows.append([
                 title, name, format_number(cpu.median), cpu.spread, *(format_number(each.median) for each in others)])
 
@@ -92,7 +92,8 @@ class Case:
     body: Callable[[Comparison], None]
 
     def run(self, options: Any) -> Result:
-        result = Result(self.title, ["load", "server", "us CPU", "range", "busiest thread", "switches", "segments"])
+        result = Result(
+            self.title, ["load", "server", "us CPU", "range", "busiest thread", "switches", "segments", "bytes"])
         with ExitStack() as stack:
             self.body(Comparison(result, options, stack, self.starts))
         return result
@@ -135,13 +136,14 @@ def replayed(title: str, make: Callable[[bool, int, bool], replay.Replay], ratio
     def send(name: str) -> int:
         return loads[name].run(comparison.servers[name], comparison.seconds)
 
-    scripted.send(comparison.servers[ONE].port, [scripted.MAP_SETTINGS])
+    mine = next(iter(comparison.servers))
+    scripted.send(comparison.servers[mine].port, [scripted.MAP_SETTINGS])
     for method in ("PUT", "GET"):
         loads = {name: make(method == "PUT", comparison.keys, name == VALKEY) for name in comparison.servers}
         for name, load in loads.items():
             load.run(comparison.servers[name], None)
         comparison.run(f"{method}, {title}", send)
-        comparison.require(ONE, VALKEY, ratio)
+        comparison.require(mine, VALKEY, ratio)
 
 
 def peak(comparison: Comparison) -> None:

@@ -138,7 +138,7 @@ def kvd_nodes(count=3, memory="4GiB", binary=None, before=(), options=(), thread
         if folder:
             command += ["--data-dir", folder / str(number)]
         starts.append(lambda number=number, command=command, port=port, peer=peer: Server(
-            f"kvd node {number}", command, port, peer_port=peer))
+            f"kvd node {number}", command, port, peer_port=peer, seconds=seconds))
     return started(f"kvd, {count} nodes", starts, KVDCluster.is_in_step, KVDCluster, folder, seconds)
 
 

@@ -16,11 +16,18 @@ class Cost:
     switches: float
     # Of the whole machine, so the load's are included.
     segments: float
+    # The payload of these segments.
+    bytes: float
 
 
-def _segments() -> int:
-    names, values = (line.split() for line in Path("/proc/net/snmp").read_text().splitlines() if line[:4] == "Tcp:")
-    return int(values[names.index("OutSegs")])
+# The headers of IPv4 and TCP, with the timestamp option.
+HEADER_BYTES = 52
+
+
+def _counter(file: str, group: str, name: str) -> int:
+    lines = Path("/proc/net", file).read_text().splitlines()
+    names, values = (line.split() for line in lines if line.startswith(f"{group}:"))
+    return int(values[names.index(name)])
 
 
 def cost(server: Any, run: Callable[[], int]) -> Cost:
@@ -29,10 +36,12 @@ def cost(server: Any, run: Callable[[], int]) -> Cost:
 
     def counters() -> list[int]:
         status = "".join((thread / "status").read_text() for thread in threads)
-        return [_segments(), sum(map(int, re.findall(r"ctxt_switches:\s+(\d+)", status))),
+        segments, octets = _counter("snmp", "Tcp", "OutSegs"), _counter("netstat", "IpExt", "OutOctets")
+        return [segments, octets - HEADER_BYTES * segments, sum(map(int, re.findall(r"ctxt_switches:\s+(\d+)", status))),
                 *(int((thread / "schedstat").read_text().split()[0]) for thread in threads)]
 
     before = counters()
     requests = run()
-    segments, switches, *times = ((late - early) / requests for early, late in zip(before, counters(), strict=True))
-    return Cost(sum(times) / 1000, max(times) / 1000, switches, segments)
+    segments, payload, switches, *times = (
+        (late - early) / requests for early, late in zip(before, counters(), strict=True))
+    return Cost(sum(times) / 1000, max(times) / 1000, switches, segments, payload)

@@ -22,6 +22,7 @@ class Load:
     pipeline: int = 1
     protocol: str | None = None
     distribution: str = "uniform"
+    reads: int | None = None
     rate: int | None = None
     records: int | None = None
     answer: str | None = None
@@ -51,7 +52,7 @@ class Load:
             "connections": self.connections, "pipeline": self.pipeline, "distribution": self.distribution,
             "key-prefix": self.prefix, "rate": self.rate, "records": self.records, "answer": self.answer,
             "batch": self.batch, "wait": self.wait, "client": self.client, "seed": self.seed,
-            "largest-value": self.largest_value,
+            "largest-value": self.largest_value, "reads": self.reads,
         }
         texts = [text for name, value in options.items() if value is not None for text in (f"--{name}", str(value))]
         flags = {"sliding": self.sliding, "to-owners": self.to_owners, "idempotent": self.idempotent, "sync": self.sync}
@@ -86,7 +87,8 @@ def fill(server, load, on=machine.LOAD_CORE):
     """Writes each key of the load once."""
     protocol = None if load.protocol == "binary" else load.protocol
     plain = load.but(protocol=protocol, workload="put", pipeline=1, rate=None, records=None, answer=None, batch=None,
-                     sliding=False, distribution="uniform", to_owners=False, idempotent=False, sync=False)
+                     sliding=False, distribution="uniform", reads=None, to_owners=False, idempotent=False,
+                     sync=False)
     arguments = plain.arguments(server)
     bench([*arguments, "--fill", "--duration", "0s"], on)
 

@@ -87,6 +87,18 @@ def linearizable(keys: int, count: int) -> Replay:
     return Replay(_messages(count, 16, encode), 16, b"HTTP/1.1 200")
 
 
+def operations(steps: Sequence[tuple[bool, int]], size: int, is_valkey: bool) -> Replay:
+    """One request per step: whether it is a write, and the number of a key that `kvd bench` writes."""
+    def encode(is_write: bool, number: int) -> bytes:
+        key = f"key-{number:012}"
+        if is_valkey:
+            return _command("SET", key, "v" * size) if is_write else _command("GET", key)
+        return scripted.request("PUT", f"/{key}", "v" * size) if is_write else scripted.request("GET", f"/{key}")
+
+    # Every reply of Valkey ends with a line break, and these are short enough to arrive in one segment.
+    return Replay([encode(*step) for step in steps], 1, b"\r\n" if is_valkey else b"HTTP/1.1 20")
+
+
 def batch(is_write: bool, keys: int, is_valkey: bool) -> Replay:
     """`/v1/batch`, MSET or MGET."""
     def encode(numbers: Sequence[int]) -> bytes:
