@@ -69,6 +69,16 @@ import Testing
     #expect(runs == [4..<28, 28..<52, 52..<64, nil])
   }
 
+  @Test("a freed segment is handed out next, and only a bounded number is kept", arguments: [1, 2, 8, 20, 128])
+  func recentRuns(count: Int) {
+    var allocator = PageAllocator(range: 0..<256 << 20)
+    let pages = (0..<20_000 / count).map { _ in allocator.allocate(count)! }
+    for page in pages { allocator.free(page, count: count) }
+    #expect(allocator.checkInvariants() == nil)
+    #expect(allocator.allocate(count) == pages.last)
+    #expect(allocator.allocate(4096)! < pages[0] + 2 * 4096, "the others have merged")
+  }
+
   @Test("an area that went out of use is reported once")
   func discardable() {
     var allocator = PageAllocator(range: 0..<64 << 20)
@@ -91,7 +101,7 @@ import Testing
     var random = TestRandom(seed: seed)
     let runs = (0..<100).map { _ in 1 + random.below(64) }.map { (page: allocator.allocate($0)!, count: $0) }
     for run in runs where random.below(3) > 0 { allocator.free(run.page, count: run.count) }
-    allocator.flushRecent(keeping: 0)
+    allocator.flushRecent()
     var found: [Int] = []
     while let run = allocator.freeRun(from: found.last.map { $0 + 1 } ?? 0) { found += run }
     let blocks = stride(from: allocator.firstPage, to: runs.map { $0.page + $0.count }.max()!, by: 8).map {

@@ -44,10 +44,8 @@ struct PageAllocator: ~Copyable {
   var resident = ResidentBlocks()
   /// The pages that were freed since `beginPacking`.
   private var holes: HoleIndex?
-  /// Runs of 1, 2, 4 … 32 pages that came back last, used in the tree, to be handed out next: a log in steady state
-  /// frees and takes such runs in turns, and these are still in the processor's cache. Behind them, how many there are
-  /// of each size.
-  private let recent: UnsafeMutablePointer<Int>
+  /// Runs that came back last. They count as used in the tree.
+  private var recent: RecentRuns = RecentRuns()
 
   /// `range` is in bytes from the process-wide base and in whole pages. Page 0 of the process is never handed out, so
   /// that no record has position 0.
@@ -62,8 +60,6 @@ struct PageAllocator: ~Copyable {
     areaCount = (pageCount >> Self.areaShift) + 1
     dirty = .allocate(capacity: areaCount / 64 + 1)
     dirty.initialize(repeating: 0, count: areaCount / 64 + 1)
-    recent = .allocate(capacity: Self.recentOrders * (Self.recentBound + 1))
-    recent.initialize(repeating: 0, count: Self.recentOrders * (Self.recentBound + 1))
     tree[1] = Self.full(topOrder)
     set(pageCount, count: (1 << topOrder) - pageCount, free: false)
     if firstPage == 0 { set(0, count: 1, free: false) }
@@ -72,7 +68,6 @@ struct PageAllocator: ~Copyable {
   deinit {
     tree.deallocate()
     dirty.deallocate()
-    recent.deallocate()
   }
 
   /// Pages that the kernel may have given beyond those in use: areas that went out of use, and the rests of areas.
@@ -97,14 +92,14 @@ struct PageAllocator: ~Copyable {
   /// be filled rather than passed over.
   mutating func allocate(atLeast minimum: Int, preferring preferred: Int) -> Range<Int>? {
     precondition(minimum > 0 && minimum <= preferred)
-    if let page = popRecent(preferred) {
+    if let page = recent.pop(preferred) {
       usedPages &+= preferred
       return page..<page &+ preferred
     }
     if let hole = holes?.first(atLeast: minimum) { return take(hole.lowerBound, count: min(preferred, hole.count)) }
     let wanted = Self.full(Self.order(minimum))
     if tree[1] < wanted {
-      flushRecent(keeping: 0)
+      flushRecent()
       guard tree[1] >= wanted else { return nil }
     }
     var node = 1
@@ -128,7 +123,7 @@ struct PageAllocator: ~Copyable {
   mutating func beginPacking() {
     guard holes == nil else { return }
     holes = HoleIndex()
-    flushRecent(keeping: 0)
+    flushRecent()
   }
 
   /// Hands out free pages, given by their number within the range.
@@ -182,7 +177,9 @@ struct PageAllocator: ~Copyable {
     usedPages &-= count
     barrenAreas = 0
     holes?.insert(page &- firstPage..<page &- firstPage &+ count)
-    if holes != nil || !pushRecent(page, count) { set(page &- firstPage, count: count, free: true) }
+    guard holes == nil, RecentRuns.keeps(count) else { return set(page &- firstPage, count: count, free: true) }
+    while let old: Range<Int> = recent.makeRoom(for: count) { release(old) }
+    recent.push(page, count: count)
   }
 
   /// A 2-MiB area, in bytes from the process-wide base, that holds nothing but may still cost memory; it is reported
@@ -194,7 +191,7 @@ struct PageAllocator: ~Copyable {
     guard barrenAreas < 2 * whole else { return nil }
     for _ in 0..<min(whole, 64) {
       let area = areaHand
-      if area == 0 { flushRecent(keeping: 0) }
+      if area == 0 { flushRecent() }
       areaHand = areaHand &+ 1 < whole ? areaHand &+ 1 : 0
       barrenAreas &+= 1
       guard dirty[area >> 6] & 1 << UInt64(area & 63) != 0, isFree(area << Self.areaShift, order: Self.areaShift)
@@ -241,66 +238,14 @@ struct PageAllocator: ~Copyable {
 
   // MARK: Recently freed runs
 
-  static var recentOrders: Int { 6 }
-  /// Runs of one size that are kept at most.
-  static var recentBound: Int { 128 }
-  /// The same for this size: 256 KiB, which is what cleaning frees in a turn. All sizes together keep 1.2 MiB.
-  private static func recentBound(_ order: Int) -> Int { min(recentBound, 512 &>> order) }
-  /// Pages of the longest run that is kept.
-  private static var longestRecent: Int { 1 << (recentOrders &- 1) }
-
-  @inline(__always)
-  private func recentCount(_ order: Int) -> Int { recent[Self.recentOrders &* Self.recentBound &+ order] }
-
-  @inline(__always)
-  private func setRecentCount(_ order: Int, _ count: Int) {
-    recent[Self.recentOrders &* Self.recentBound &+ order] = count
+  /// Returns them all to the tree.
+  mutating func flushRecent() {
+    while let run: Range<Int> = recent.popAny() { release(run) }
   }
 
-  private mutating func popRecent(_ count: Int) -> Int? {
-    guard count <= Self.longestRecent && count & (count &- 1) == 0 else { return nil }
-    let order = count.trailingZeroBitCount
-    let kept = recentCount(order)
-    guard kept > 0 else { return nil }
-    setRecentCount(order, kept &- 1)
-    return recent[order &* Self.recentBound &+ kept &- 1]
-  }
+  private func release(_ run: Range<Int>) { set(run.lowerBound &- firstPage, count: run.count, free: true) }
 
-  /// Keeps a run that came back; at the bound the older half goes to the tree first. False for other sizes.
-  private mutating func pushRecent(_ page: Int, _ count: Int) -> Bool {
-    guard count <= Self.longestRecent && count & (count &- 1) == 0 else { return false }
-    let order = count.trailingZeroBitCount
-    if recentCount(order) == Self.recentBound(order) { flush(order, keeping: Self.recentBound(order) / 2) }
-    let kept = recentCount(order)
-    recent[order &* Self.recentBound &+ kept] = page
-    setRecentCount(order, kept &+ 1)
-    return true
-  }
-
-  mutating func flushRecent(keeping count: Int) {
-    for order in 0..<Self.recentOrders { flush(order, keeping: count) }
-  }
-
-  private mutating func flush(_ order: Int, keeping left: Int) {
-    let runs = recent + order * Self.recentBound
-    let surplus = recentCount(order) - left
-    guard surplus > 0 else { return }
-    for index in 0..<surplus { set(runs[index] &- firstPage, count: 1 << order, free: true) }
-    for index in 0..<left { runs[index] = runs[index + surplus] }
-    setRecentCount(order, left)
-  }
-
-  /// Pages of the runs that are kept, for checks: all must be distinct.
-  private func recentPages() -> Set<Int> {
-    var pages = Set<Int>()
-    for order in 0..<Self.recentOrders {
-      for index in 0..<recentCount(order) {
-        let page = recent[order * Self.recentBound + index]
-        pages.formUnion(page..<page + 1 << order)
-      }
-    }
-    return pages
-  }
+  // MARK: The tree
 
   private func set(_ start: Int, count: Int, free: Bool) {
     var low = start
@@ -350,7 +295,7 @@ extension PageAllocator {
     var wrong: String?
     visit(node: 1, order: topOrder, free: &free, wrong: &wrong)
     let reserved = firstPage == 0 ? 1 : 0
-    let recent = recentPages()
+    let recent: Set<Int> = recent.pages()
     if recent.contains(where: { isFree($0 - firstPage, order: 0) }) { wrong = "a page came back twice" }
     if wrong == nil && free + recent.count + usedPages + reserved != pageCount {
       wrong = "free \(free) + recent \(recent.count) + used \(usedPages) + reserved \(reserved) != \(pageCount) pages"
@@ -380,5 +325,5 @@ extension PageAllocator {
   }
 
   /// Whether this page is handed out, for checks and dumps.
-  func isUsed(page: Int) -> Bool { !isFree(page - firstPage, order: 0) && !recentPages().contains(page) }
+  func isUsed(page: Int) -> Bool { !isFree(page - firstPage, order: 0) && !recent.pages().contains(page) }
 }

@@ -67,7 +67,7 @@ struct PageZones: ~Copyable {
   /// Makes all free pages visible to `freeRun`.
   mutating func flushRecent() {
     forgetRecent()
-    large?.pointee.flushRecent(keeping: 0)
+    large?.pointee.flushRecent()
   }
 
   /// Whether this process-wide page is of one of the zones.
@@ -134,7 +134,7 @@ struct PageZones: ~Copyable {
   mutating func beginPacking() { small.beginPacking() }
 
   /// Makes the next run the lowest that is free, instead of the one that came back last.
-  mutating func forgetRecent() { small.flushRecent(keeping: 0) }
+  mutating func forgetRecent() { small.flushRecent() }
 
   /// See `PageAllocator.takeWanted`; for the zone that has huge pages.
   @inline(__always) mutating func takeWanted() -> Range<Int>? { small.takeWanted() }
