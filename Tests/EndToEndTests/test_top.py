@@ -147,6 +147,7 @@ def test_a_token_sees_only_its_maps(start, tmp_path):
     for name in "hot_keys", "maps", "largest_keys", "failed_requests":
         assert find(everything[name], map="private") and [row["map"] for row in limited[name]] == ["shop"]
     assert "private" not in str(limited) and limited["clients"] == [] != everything["clients"]
+    assert (everything["failed"], limited["failed"], limited["connections"]) == (4, 1, 0)
     assert node.call("POST", "/v1/log-level?level=debug", "", shop).status == 403
 
 
@@ -167,6 +168,29 @@ def test_keys_stay_text_and_the_live_view_fits_its_terminal(start):
     lines = output.split(b"\x1b[H")[1].decode().split("\x1b[K\r\n")[:-1]
     assert len(lines) < 20 and all(len(line) < 90 and line.isprintable() for line in lines)
     assert lines[3].startswith(r"\u001b[2J\u000a\u202e\u009b ") and any(line.startswith("CLIENT") for line in lines)
+
+
+def test_the_live_view_shows_errors_outlives_its_node_and_ends_with_q(io):
+    def read_until(text):
+        output = b""
+        while text not in output:
+            output += screen.read1()
+
+    with nodes(io, 3) as ((first, second, _), _):
+        assert second.call("PUT", "/key?w=9", "v").status == 503
+        terminal, other = pty.openpty()
+        with (subprocess.Popen([BINARY, "top", "failed", "--node", first.url], stdin=other, stdout=other) as process,
+              open(terminal, "rb") as screen):
+            try:
+                read_until(b"Not applied: the write concern requires")
+                first.process.kill()
+                read_until(b"warning: no data from")
+                os.write(terminal, b"q")
+                assert process.wait(30) == 0
+                assert termios.tcgetattr(other)[3] & termios.ECHO
+            finally:
+                process.kill()
+                os.close(other)
 
 
 @pytest.mark.parametrize("method, target", [

@@ -3,7 +3,7 @@ import CommandSupport
 import Glibc
 import Wire
 
-/// `kvd top`: shows `/v1/top`, refreshed every second on a terminal.
+/// `kvd top`: shows `/v1/top`, refreshed every second on a terminal until `q` is pressed.
 struct TopCommand: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "top", abstract: "Show hot keys, large keys, slow and failed requests, and clients.",
@@ -23,15 +23,29 @@ struct TopCommand: ClientCommand {
     guard isatty(1) == 1, !once, !json else { return try printOnce(node) }
     // Only the first request may end the command: later, the node may just be restarting.
     var screen = try read(node) { TopScreen($0, tables) }
+    var nodes: [NodeAddress] = members(startingWith: node) ?? [node]
     while true {
       var size = winsize()
       let isKnown = ioctl(1, UInt(TIOCGWINSZ), &size) == 0 && size.ws_row > 1 && size.ws_col > 1
       let lines = screen.lines(height: isKnown ? Int(size.ws_row) - 1 : 23, width: isKnown ? Int(size.ws_col) - 1 : 79)
       // Wrapping is off while drawing, because wide characters take two columns.
       try StandardOutput.write("\u{1B}[?7l\u{1B}[H" + lines.map { $0 + "\u{1B}[K\n" }.joined() + "\u{1B}[J\u{1B}[?7h")
-      sleep(1)
-      do { screen = try read(node) { TopScreen($0, tables) } } catch { screen = TopScreen(error) }
+      if Keyboard.waitForQuit(milliseconds: 1000) { return }
+      do {
+        screen = try read(nodes[0]) { TopScreen($0, tables) }
+        nodes = members(startingWith: nodes[0], selected: node) ?? nodes
+      } catch {
+        screen = TopScreen(error)
+        nodes.append(nodes.removeFirst())
+      }
     }
+  }
+
+  /// The nodes to try in turn. The selected address stays among them, since it may be the only reachable one.
+  private func members(startingWith node: NodeAddress, selected: NodeAddress? = nil) -> [NodeAddress]? {
+    guard let report: ClusterReport = try? ClusterReport(asking: node.url) else { return nil }
+    let others: [NodeAddress] = report.members.compactMap(\.http).map(node.member(at:)) + [selected ?? node]
+    return [node] + others.filter { $0.authority != node.authority }
   }
 
   /// Waits up to 3 seconds for the scan for large keys, which the first request starts.

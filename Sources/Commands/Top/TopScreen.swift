@@ -27,13 +27,28 @@ struct TopScreen {
   /// Lays the tables out, shortening the longest ones until all fit.
   func lines(height: Int = .max, width: Int = .max) -> [String] {
     var rows = tables.map(\.count).max() ?? 0
-    while rows > 2, tables.reduce(summary.count, { $0 + 1 + min($1.count, rows) }) > height { rows -= 1 }
-    var lines = summary.map(Self.printable)
-    for table in tables {
-      let shortened = table.prefix(rows).map { [Self.clip($0[0], to: max(24, width / 3))] + $0.dropFirst() }
-      lines += [""] + alignColumns(shortened, widest: 80)
+    var lines: [String] = layOut(rows: rows, width: width)
+    while rows > 2, lines.count > height {
+      rows -= 1
+      lines = layOut(rows: rows, width: width)
     }
     return lines.prefix(height).map { Self.clip($0, to: width) }
+  }
+
+  private func layOut(rows: Int, width: Int) -> [String] {
+    var lines: [String] = summary.map(Self.printable)
+    for table in tables {
+      let shortened = table.prefix(rows).map { [Self.clip($0[0], to: max(24, width / 3))] + $0.dropFirst() }
+      let aligned: [String] = alignColumns(shortened, widest: 80)
+      guard table[0].last == TopTable.errorColumn, aligned.contains(where: { $0.count > width }) else {
+        lines += [""] + aligned
+        continue
+      }
+      // The errors would be cut off, so each gets a line of its own.
+      let rest: [String] = alignColumns(shortened.map { Array($0.dropLast()) }, widest: 80)
+      lines += ["", rest[0]] + zip(rest, shortened).dropFirst().flatMap { [$0, "  " + $1.last!] }
+    }
+    return lines
   }
 
   private static func clip(_ text: String, to width: Int) -> String {

@@ -5,6 +5,8 @@ import Wire
 enum TopTable: String, CaseIterable, ExpressibleByArgument {
   case hot, largest, maps, slow, failed, clients
 
+  static let errorColumn: String = "ERROR"
+
   /// Its list in `/v1/top`.
   var member: String {
     switch self {
@@ -20,7 +22,7 @@ enum TopTable: String, CaseIterable, ExpressibleByArgument {
     case .largest: ["LARGEST KEY", "MAP", "SIZE"]
     case .maps: ["MAP", "SHARE", "READS/S", "WRITES/S", "WRITTEN/S", "TOP CLIENT"]
     case .slow: ["SLOW REQUEST", "AGO", "TOOK", "WAITED FOR", "CLIENT", "NODE", "STATUS"]
-    case .failed: ["FAILED REQUEST", "AGO", "STATUS", "CLIENT", "NODE", "TOOK", "WAITED FOR", "ERROR"]
+    case .failed: ["FAILED REQUEST", "AGO", "STATUS", "CLIENT", "NODE", "TOOK", "WAITED FOR", Self.errorColumn]
     case .clients: ["CLIENT", "NODE", "STATE", "REQUESTS/S", "UNSENT", "PENDING", "AGE", "PROTOCOL"]
     }
   }

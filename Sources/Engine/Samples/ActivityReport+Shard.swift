@@ -16,6 +16,12 @@ extension ActivityReport {
     }
     slow = shard.activity.slow.events.reversed().filter(isShown)
     failed = shard.activity.failed.events.reversed().filter(isShown)
+    // Connections and the counters belong to no map, so a limited token gets only what its own events show.
+    guard prefixes.contains([]) else {
+      func isRecent(_ event: RequestEvent) -> Bool { event.time + UInt64(Limits.activitySeconds) * 1000 > wall }
+      (slowCount, failedCount) = (UInt64(slow.count(where: isRecent)), UInt64(failed.count(where: isRecent)))
+      return
+    }
     slowCount = UInt64(shard.activity.slow.recentCount(second: second))
     failedCount = UInt64(shard.activity.failed.recentCount(second: second))
     var top = TopList<Client>(capacity: max(1, request.limit))
@@ -26,8 +32,7 @@ extension ActivityReport {
       let client = Client(connection, requests: requestsByClient[connection.pointee.address] ?? 0, shard)
       top.add(client, rank: client.rank)
     }
-    // A connection belongs to no map.
-    if prefixes.contains([]) { clients = top.items }
+    clients = top.items
   }
 
   /// Aggregates the samples. Returns the estimated requests of each connection.
