@@ -149,8 +149,13 @@ def test_a_write_does_not_overtake_a_long_value_of_its_key(three):
     with three[0].frames() as connection:
         requests = [request for key in keys for request in
                     (connection.post_long(key, long), connection.post(operation(PUT, key, b"last")))]
-        assert all(connection.results(request, 1)[0].status in (200, 201, 503) for request in requests)
+        statuses = [connection.results(request, 1)[0].status for request in requests]
+    assert set(statuses) <= {200, 201, 503}
     assert [three[1].call("GET", f"/{key.decode()}?read=linearizable").body[:9] for key in keys] == [b"last"] * 9
+    # A link takes only 16 MiB at once, but some of the values that are relayed must have been stored.
+    owners = [three[0].call("GET", f"/v1/ring?key={key.decode()}").json()["owner"] for key in keys]
+    own = three[0].call("GET", "/v1/cluster").json()["node"]["name"]
+    assert any(owner != own and status == 201 for owner, status in zip(owners, statuses[::2]))
 
 
 def test_counters_and_conditions_have_one_owner(three):
