@@ -86,6 +86,8 @@ package enum Feature: CaseIterable, Sendable {
   case sessions
   /// Edits and relayed values are replicated as DELTA sections.
   case deltas
+  /// A node that relays a linearizable read confirms the owner with it.
+  case confirmingReads
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -100,7 +102,7 @@ package enum Feature: CaseIterable, Sendable {
     case .overdrafts, .readReports, .mapMemory, .syncedWrites, .snapshotRanges: 3
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory, .activity: 3
     case .writeFloor, .eligibleCopies, .diskSets, .rangeQueries, .reclaimedNames, .queues, .leases, .standardHTTP: 4
-    case .sessions, .deltas: 4
+    case .sessions, .deltas, .confirmingReads: 4
     }
   }
 }

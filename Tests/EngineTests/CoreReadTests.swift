@@ -1,5 +1,7 @@
 import Testing
 
+import struct Engine.Replica
+
 @testable import Basics
 @testable import EngineTestSupport
 @testable import Topology
@@ -103,6 +105,29 @@ struct CoreReadTests {
     #expect(send(cluster, 0, "GET", "/\(key)").first?.text == "old")
     cluster.advance(1000)
     #expect(client.takeAnswers().map(\.status) == [504])
+  }
+
+  @Test("a replica that relays a linearizable read confirms the owner with it", arguments: [(3, 1, 0), (4, 3, 2)])
+  func relayed(nodes: Int, via node: Int, rounds: Int) {
+    let cluster = cluster(nodes)
+    let key = cluster.key(of: 0)
+    #expect(send(cluster, 0, "PUT", "/\(key)", "1").first?.status == 201)
+    cluster.advance(200)
+    var asked = Set<Int>()
+    cluster.tap = { sender, _ in if sender != 0 && sender != node { asked.insert(sender) } }
+    #expect(send(cluster, node, "GET", "/\(key)?read=linearizable").first?.text == "1")
+    #expect(asked.count == rounds, "node 3 has no copy")
+  }
+
+  @Test("a replica that has promised a later epoch confirms nothing")
+  func relayedAfterPromise() {
+    var replica = Replica()
+    replica.open(Epoch(1), stream: 1, from: 0)
+    #expect(replica.followed == nil)
+    _ = replica.start(Epoch(1), stream: 1, resets: false, history: EpochHistory(), at: Offset(1))
+    #expect(replica.followed == 0)
+    replica.promise(Epoch(2))
+    #expect(replica.followed == nil)
   }
 
   /// Sends requests for a key of node 0 that cannot be confirmed, then fails over. Node 3 has no copy.

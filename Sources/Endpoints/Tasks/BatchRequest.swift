@@ -281,7 +281,7 @@ struct BatchRequest {
       let count: Int = key.count + 1 + Text.writeDecimal(UInt64(index), to: name + key.count + 1)
       items[index].operation.options.idempotencyKey = UnsafeRawBufferPointer(start: name, count: count)
       items[index].operation.hasOptions = true
-      Fingerprint.assign(to: &items[index].operation)
+      if items[index].operation.kind != .put { Fingerprint.assign(to: &items[index].operation) }
     }
     // Writes beyond what a partition remembers would be applied again.
     guard writeCounts.values.allSatisfy({ $0 <= most }) else {

@@ -62,8 +62,10 @@ extension Core {
     let record = view.record
     let isRare = view.conditions != 0 || record.hasExpiry || view.operationByte == OperationKind.increment.rawValue
     let isExpiringPut = isRare && view.conditions == 0 && view.operationByte == OperationKind.put.rawValue
-    // Its terms lie in scratch memory, which lasts for a batch.
-    if isRare, !isExpiringPut, !isRepeatablePut(view) { runBatch() }
+    let hasOnlyReadLevel: Bool =
+      view.conditions == OperationLayout.concernCondition && view.operationByte == OperationKind.get.rawValue
+    // The terms of other operations lie in scratch memory, which lasts for a batch.
+    if isRare, !isExpiringPut, !hasOnlyReadLevel, !isRepeatablePut(view) { runBatch() }
     let operation = frames.operations + frames.count
     let entry = frames.entries + frames.count
     entry.initialize(
@@ -104,7 +106,8 @@ extension Core {
     }
     shard.store.goOn(frames.fetches, behind: frames.count)
     frames.count &+= 1
-    if isRare, !operation.pointee.options.isRepeatablePut, !operation.pointee.options.isExpiringPut { runBatch() }
+    guard isRare, !hasOnlyReadLevel else { return }
+    if !operation.pointee.options.isRepeatablePut, !operation.pointee.options.isExpiringPut { runBatch() }
   }
 
   /// A key of a cache, from a node or from a client.

@@ -110,8 +110,11 @@ extension Core {
       frame.pointee.entries[frame.pointee.count - 1].renewal = monotonicMilliseconds + UInt64(RelayedPoll.interval / 2)
       return frame
     }
-    let form = RequestForm(operation)
+    var form = RequestForm(operation)
     let partition = operation.pointee.key.partition
+    if operation.pointee.isLinearizableRead {
+      form.confirmsOwner = replicator.confirms(link.pointee.node, asOwnerOf: partition, shard)
+    }
     let isBehind =
       link.pointee.hasInterleaved && link.pointee.isBehindInterleaved(partition, queued: link.pointee.queue.count)
     link.pointee.operations += 1
@@ -122,11 +125,13 @@ extension Core {
       }
       return frame
     }
-    let room = form.room
-    let frame = link.frame(behind: isBehind ? partition : nil, room: room)
-    form.write(to: frame.pointee.base + frame.pointee.end)
-    frame.pointee.add(token, room: room)
-    link.pointee.bytes += room
+    var frame: UnsafeMutablePointer<LinkFrame>!
+    form.write { room in
+      frame = link.frame(behind: isBehind ? partition : nil, room: room)
+      defer { frame.pointee.add(token, room: room) }
+      link.pointee.bytes += room
+      return frame.pointee.base + frame.pointee.end
+    }
     return frame
   }
 

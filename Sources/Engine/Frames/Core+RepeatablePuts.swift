@@ -38,25 +38,11 @@ extension Core {
     if position &+ 3 < count { fetchResults(frames.operations + (position &+ 3)) }
     let (operation, entry) = (frames.operations + position, frames.entries + position)
     let fetch = frames.fetches + position
-    let partition = operation.pointee.key.partition
-    let hash = operation.pointee.options.idempotencyHash
-    let isUsual =
-      !isLogged && fetch.pointee.partition != nil && entry.pointee.connection.pointee.state == .open
-      && shard.cluster.hasExactFingerprints && keyspace.admitsResult(of: operation, shard)
-      && !keyspace.results.has(operation.pointee.options.idempotencyKey, hash, partition)
-    let body = operation.pointee.body
-    let bodyHash = isUsual ? xxh3(body.baseAddress, count: body.count, seed: 0) : 0
-    guard isUsual,
-      let stored = tryPut(operation, over: entry.pointee.connection, hint: fetch.pointee.slot, valueHash: bodyHash)
-    else {
-      Fingerprint.assign(to: operation)
-      return run(operation, entry)
-    }
-    operation.pointee.options.fingerprint = Fingerprint(
-      told: Fingerprint.value(ofPlainPut: operation, bodyHash: bodyHash))
-    let result = OperationResult(stored: stored.status, stored.revision(in: partition))
-    keyspace.remember(result, of: operation, hash: hash, &shard)
-    drainKeyspace()
+    guard !isLogged, fetch.pointee.partition != nil, entry.pointee.connection.pointee.state == .open,
+      let stored: PutResult = tryRepeatablePut(
+        operation, keyHash: operation.pointee.options.idempotencyHash, over: entry.pointee.connection,
+        hint: fetch.pointee.slot)
+    else { return run(operation, entry) }
     confirm(stored, operation, entry)
   }
 

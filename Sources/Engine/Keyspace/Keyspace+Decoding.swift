@@ -126,6 +126,7 @@ extension Keyspace {
       operation.pointee.options.sync = concern.sync
       operation.pointee.options.concern = concern.write
       operation.pointee.options.readLevel = concern.read
+      operation.pointee.options.confirmsOwner = concern.confirmsOwner
       operation.pointee.options.timeout = min(concern.timeout, 86_400_000)
     }
     operation.pointee.options.range = view.range

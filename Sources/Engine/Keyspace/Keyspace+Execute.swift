@@ -96,7 +96,7 @@ extension Keyspace {
     let result = executeChecked(operation, &shard)
     let isInterim: Bool = operation.pointee.kind == .setGroup && result.status == .accepted
     if isRepeatable, !result.status.isServerError, result.status != .tooManyRequests, !isInterim {
-      remember(result, of: operation, &shard)
+      remember(result, of: operation, Fingerprint(of: operation), &shard)
     }
     return result
   }
@@ -114,8 +114,8 @@ extension Keyspace {
   mutating func firstResult(of operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult? {
     guard
       let first = results.find(
-        operation.pointee.options.idempotencyKey, operation.pointee.key.partition,
-        operation.pointee.options.fingerprint, now: shard.wall),
+        operation.pointee.options.idempotencyKey, operation.pointee.key.partition, Fingerprint(of: operation),
+        now: shard.wall),
       shard.stillHas(first.basis)
     else { return nil }
     #if DEBUG
@@ -133,11 +133,12 @@ extension Keyspace {
   ///
   /// - Parameter hash: the key's hash, if already computed.
   mutating func remember(
-    _ result: OperationResult, of operation: UnsafePointer<Operation>, hash: UInt64? = nil, _ shard: inout Shard
+    _ result: OperationResult, of operation: UnsafePointer<Operation>, _ fingerprint: Fingerprint, hash: UInt64? = nil,
+    _ shard: inout Shard
   ) {
     let partition = operation.pointee.key.partition
     results.remember(
-      operation.pointee.options.idempotencyKey, partition, operation.pointee.options.fingerprint, result,
+      operation.pointee.options.idempotencyKey, partition, fingerprint, result,
       basis: shard.basis(of: result, in: partition), now: shard.wall, limits: shard.limits, hash: hash)
     if shard.isReplicated { events.append(.savedResult(partition)) }
   }

@@ -5,6 +5,16 @@ extension Fingerprint {
   /// which nodes the answer waits, which a retry may say anew.
   package static func assign(to operation: UnsafeMutablePointer<Operation>) {
     guard operation.pointee.options.idempotencyKey.count > 0 else { return }
+    operation.pointee.options.fingerprint = compute(operation)
+  }
+
+  /// The fingerprint of an operation with an idempotency key. Puts may leave it to their owner to compute it.
+  init(of operation: UnsafePointer<Operation>) {
+    self = operation.pointee.options.fingerprint
+    if self == Fingerprint() { self = Self.compute(operation) }
+  }
+
+  private static func compute(_ operation: UnsafePointer<Operation>) -> Fingerprint {
     // The same for a body that came whole and for one that was staged as it came. The body of an increment is its delta
     // where it comes from another node, and nothing otherwise.
     let body =
@@ -13,7 +23,7 @@ extension Fingerprint {
     let bodyHash = operation.pointee.staged?.valueHash ?? xxh3(body.baseAddress, count: body.count, seed: 0)
     let bodyCount = operation.pointee.staged?.value.count ?? body.count
     let terms = FingerprintTerms(operation)
-    operation.pointee.options.fingerprint = Fingerprint(
+    return Fingerprint(
       value: HashedFields.hash(operation, terms, bodyHash: bodyHash, bodyCount: bodyCount),
       released: releasedFingerprint(operation, terms, bodyHash: bodyHash))
   }

@@ -139,6 +139,8 @@ package struct OperationOptions {
   package var concern = WriteConcern.majority
   package var timeout: UInt32 = 0
   package var readLevel = ReadLevel.local
+  /// See `FrameConcern.confirmsOwner`. It counts only if the operation has a `source`.
+  var confirmsOwner: Bool = false
   /// See `MapTable.requiresSync`.
   package var sync = SyncMode.inherited
   /// Of a `list`: where to continue.
@@ -187,6 +189,8 @@ package struct Operation {
         || (options.range != nil ? !kind.isWrite || isWaitingWrite : kind == .readChanges))
   }
 
+  @inline(__always) var isLinearizableRead: Bool { hasOptions && options.readLevel == .linearizable && !kind.isWrite }
+
   package init(kind: OperationKind, key: KeyRef) {
     self.kind = kind
     self.key = key
@@ -207,6 +211,17 @@ package struct Operation {
   static func isPlain(_ operation: UnsafePointer<Operation>) -> Bool {
     (operation.pointee.kind == .get || operation.pointee.kind == .put) && !operation.pointee.hasOptions
       && !operation.pointee.isStaged
+  }
+
+  /// Whether it is a put whose only options are a time to live, a timeout and an idempotency key.
+  @inline(__always)
+  static func isUnconditionalPut(_ operation: UnsafePointer<Operation>) -> Bool {
+    guard operation.pointee.kind == .put, !operation.pointee.isStaged else { return false }
+    guard operation.pointee.hasOptions else { return true }
+    return operation.pointee.options.ifMatch.isEmpty && operation.pointee.options.ifNoneMatch.isEmpty
+      && operation.pointee.options.concern == .majority && operation.pointee.options.sync == .inherited
+      && operation.pointee.options.range == nil && operation.pointee.options.bounds == nil
+      && !operation.pointee.options.isChecked && !operation.pointee.options.hasMinRevision
   }
 
   /// Whether it is plain, or a put that only adds a time to live.

@@ -9,6 +9,8 @@ package struct RequestForm {
   /// Without what is staged.
   let value: UnsafeRawBufferPointer
   private let operation: UnsafePointer<Operation>
+  /// See `FrameConcern.confirmsOwner`. It holds for one receiver, so it is never taken from the operation.
+  var confirmsOwner: Bool = false
 
   @inline(__always)
   package init(_ operation: UnsafePointer<Operation>) {
@@ -26,7 +28,11 @@ package struct RequestForm {
     }
   }
 
-  var terms: OperationTerms { OperationTerms(operation) }
+  var terms: OperationTerms {
+    var terms: OperationTerms = OperationTerms(operation)
+    if confirmsOwner { terms.concern?.confirmsOwner = true }
+    return terms
+  }
 
   /// The head of its record if it has no conditions, as most operations. Building `terms` costs more than writing one.
   @inline(__always) private var unconditionalHead: RecordHead? {
@@ -64,10 +70,30 @@ package struct RequestForm {
     RequestWriter.write(kind, .reply, map: map, key: key, value: value, terms: terms, to: target)
   }
 
-  /// It in memory of its own, which is the caller's to free.
-  func copy() -> UnsafeMutableRawBufferPointer {
-    let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: room, alignment: 16)
-    write(to: bytes.baseAddress!)
+  /// Writes it where `reserve` says, given `room`. That builds the terms only once.
+  @inline(__always)
+  func write(reserving reserve: (Int) -> UnsafeMutableRawPointer?) {
+    if let head: RecordHead = unconditionalHead {
+      guard let target = reserve(RequestWriter.room(head, map: map.count, key: key.count, value: value.count)) else {
+        return
+      }
+      RequestWriter.write(kind, .reply, head, map: map, key: key, value: value, to: target)
+    } else {
+      let terms: OperationTerms = terms
+      guard let target = reserve(RequestWriter.room(kind, map: map, key: key, value: value.count, terms: terms)) else {
+        return
+      }
+      RequestWriter.write(kind, .reply, map: map, key: key, value: value, terms: terms, to: target)
+    }
+  }
+
+  /// It in memory of its own, which is the caller's to free. That is empty if it would be longer than `limit`.
+  func copy(limit: Int = .max) -> UnsafeMutableRawBufferPointer {
+    var bytes: UnsafeMutableRawBufferPointer = UnsafeMutableRawBufferPointer(start: nil, count: 0)
+    write { room in
+      if room <= limit { bytes = .allocate(byteCount: room, alignment: 16) }
+      return bytes.baseAddress
+    }
     return bytes
   }
 }

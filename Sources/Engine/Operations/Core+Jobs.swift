@@ -95,7 +95,7 @@ extension Core {
     let options = operation.pointee.options
     let partition = operation.pointee.key.partition
     guard options.idempotencyKey.count > 0,
-      let first = keyspace.results.find(options.idempotencyKey, partition, options.fingerprint, now: wall),
+      let first = keyspace.results.find(options.idempotencyKey, partition, Fingerprint(of: operation), now: wall),
       shard.stillHas(first.basis)
     else { return nil }
     var result = first.result

@@ -18,6 +18,43 @@ extension Core {
     return try? keyspace.putPlain(operation, hint: hint, valueHash: valueHash, &shard)
   }
 
+  /// Like `tryPut`, and saves the result under the put's idempotency key. Returns nil if that key is not new.
+  @inline(__always)
+  mutating func tryRepeatablePut(
+    _ operation: UnsafePointer<Operation>, keyHash: UInt64, over connection: UnsafeMutablePointer<Connection>?,
+    hint: UnsafeMutablePointer<Slot>?
+  ) -> PutResult? {
+    let (partition, body): (PartitionID, UnsafeRawBufferPointer) = (
+      operation.pointee.key.partition, operation.pointee.body
+    )
+    guard shard.cluster.hasExactFingerprints, keyspace.admitsResult(of: operation, shard),
+      !keyspace.results.has(operation.pointee.options.idempotencyKey, keyHash, partition)
+    else { return nil }
+    let bodyHash: UInt64 = xxh3(body.baseAddress, count: body.count, seed: 0)
+    guard let stored: PutResult = tryPut(operation, over: connection, hint: hint, valueHash: bodyHash) else {
+      return nil
+    }
+    keyspace.remember(
+      OperationResult(stored: stored.status, stored.revision(in: partition)), of: operation,
+      Fingerprint(told: Fingerprint.value(ofPlainPut: operation, bodyHash: bodyHash)), hash: keyHash, &shard)
+    drainKeyspace()
+    return stored
+  }
+
+  /// Gives the fast path to a replicated put that came through `submit`, as those of batches do.
+  @inline(never)
+  mutating func trySubmittedPut(_ operation: UnsafePointer<Operation>) -> OperationResult? {
+    guard Operation.isUnconditionalPut(operation), !shard.logsRequests, mayPut(operation) else { return nil }
+    let stored: PutResult? =
+      operation.pointee.hasOptions && !operation.pointee.options.idempotencyKey.isEmpty
+      ? tryRepeatablePut(
+        operation, keyHash: keyspace.results.hash(operation.pointee.options.idempotencyKey), over: nil, hint: nil)
+      : tryPut(operation, over: nil, hint: nil)
+    guard let stored else { return nil }
+    replicator.expectRecord(of: operation, &shard)
+    return OperationResult(stored: stored.status, stored.revision(in: operation.pointee.key.partition))
+  }
+
   @inline(never)
   private mutating func admitsReplicatedPut(
     _ operation: UnsafePointer<Operation>, over connection: UnsafeMutablePointer<Connection>?

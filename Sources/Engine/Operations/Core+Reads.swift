@@ -14,28 +14,28 @@ extension Core {
   /// Reads, unless the level can't be had here.
   mutating func executeRead(_ operation: UnsafePointer<Operation>) -> OperationResult {
     guard operation.pointee.hasOptions else { return execute(operation) }
-    let options = operation.pointee.options
+    let level: ReadLevel = operation.pointee.options.readLevel
     if shard.mustWaitForRevision(operation) {
       // A replica may lag for long, and the node that relayed the read can ask the owner instead.
       let returns = operation.pointee.isRelayed && !shard.cluster.routes.owns(operation.pointee.key.partition)
       return returns ? shard.wrongOwner(operation.pointee.key.partition) : OperationResult(.revisionNotReached)
     }
-    guard options.readLevel != .local else { return execute(operation) }
+    guard level != .local else { return execute(operation) }
     let partition = operation.pointee.key.partition
     // Behind a write that waits, since it came later.
     if operations.queue.blocks(operation.pointee.key) { return OperationResult(.noOwnerRead) }
     let part = shard.part(partition)
-    guard let owner = shard.replicas![part].owner, owner.isActive else {
+    guard let owner: UnsafeMutablePointer<Owner> = replicator.activeOwner(part) else {
       if operation.pointee.isRelayed { return shard.wrongOwner(partition) }
-      guard options.readLevel == .committed else { return OperationResult(.notConfirmable) }
+      guard level == .committed else { return OperationResult(.notConfirmable) }
       // The owner can't be asked; what this copy knows that a majority has is as good.
       let result = execute(operation)
       if shard.seen(result, partition) <= shard.replicas![part].replica.committed { return result }
       return OperationResult(.notKnownCommitted(isTransient: !shard.cluster.isStalled(partition)))
     }
-    if options.readLevel == .linearizable {
+    if level == .linearizable {
       guard shard.cluster.hasLease else { return OperationResult(.readOnlyRead) }
-      guard owner.canConfirm else { return OperationResult(.notConfirmable) }
+      guard owner.pointee.canConfirm else { return OperationResult(.notConfirmable) }
     }
     var result = execute(operation)
     result.staleness = .none
@@ -54,8 +54,8 @@ extension Core {
     // A refusal for its form shows nothing of the key.
     guard level != .local, !result.status.isError || result.status == .notFound else { return true }
     return replicator.mayShow(
-      shard.shown(result, operation), in: operation.pointee.key.partition, isLinearizable: level == .linearizable,
-      &shard)
+      shard.shown(result, operation), in: operation.pointee.key.partition,
+      needsRound: replicator.needsRound(operation, shard), &shard)
   }
 
   /// Keeps the result of a read until it may be shown, or the operation until it can be executed.
@@ -71,7 +71,7 @@ extension Core {
     if result.isInLog && result.value.baseAddress != nil {
       pin = shard.pin(result.value)
     }
-    let isLinearizable = operation.pointee.options.readLevel == .linearizable
+    let needsRound: Bool = replicator.needsRound(operation, shard)
     let token = operations.postponed.add(
       target, .read, operation.pointee.kind, partition, deadline: shard.deadline(of: operation),
       now: monotonicMilliseconds,
@@ -81,8 +81,7 @@ extension Core {
       operation.pointee.kind != .readPartition
       && (operation.pointee.isRelayed || operations.postponed.keepRequest(token, operation))
     replicator.notifyReader(
-      token, shard.shown(result, operation), in: partition, isLinearizable: isLinearizable, mayRepeat: mayRepeat, &shard
-    )
+      token, shard.shown(result, operation), in: partition, needsRound: needsRound, mayRepeat: mayRepeat, &shard)
   }
 
   /// Discards the unconfirmed result of a read whose owner has stepped down, and routes the read again.
@@ -151,9 +150,9 @@ extension Shard {
   }
 
   fileprivate func mustWaitForRevision(_ operation: UnsafePointer<Operation>) -> Bool {
-    let options = operation.pointee.options
-    guard options.hasMinRevision, options.minRevision.partition == operation.pointee.key.partition else { return false }
-    return !forgetsRevision && !hasReached(options.minRevision)
+    guard operation.pointee.options.hasMinRevision else { return false }
+    let revision: Revision = operation.pointee.options.minRevision
+    return revision.partition == operation.pointee.key.partition && !forgetsRevision && !hasReached(revision)
   }
 }
 

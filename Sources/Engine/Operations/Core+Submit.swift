@@ -60,7 +60,8 @@ extension Core {
     if operation.pointee.mayLongPoll { return readPatiently(operation, target) }
     if keyspace.maps.requiresSync(operation) { return performSynced(operation, target) }
     guard shard.isReplicated && shard.mayWait(operation) else { return execute(operation) }
-    let result = executeReplicated(operation)
+    let fast: OperationResult? = operation.pointee.kind == .put ? trySubmittedPut(operation) : nil
+    let result: OperationResult = fast ?? executeReplicated(operation)
     guard mustPark(result, operation) else { return result }
     park(result, operation, target(&self))
     return nil

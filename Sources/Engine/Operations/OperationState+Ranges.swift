@@ -14,12 +14,12 @@ extension OperationState {
       let partition: PartitionID = PartitionID(UInt16(number))
       let shown: Offset = query.map.first == KeyRef.cacheMark ? .none : shard.store.nextOffset(of: partition).previous
       guard isLinearizable || !shard.store.isCommitted(shown, in: partition),
-        !replicator.mayShow(shown, in: partition, isLinearizable: isLinearizable, &shard)
+        !replicator.mayShow(shown, in: partition, needsRound: isLinearizable, &shard)
       else { return }
       let token: WaitToken = postponed.add(
         requester, .read, .listValues, partition, deadline: now + UInt64(shard.limits.writeTimeout), now: now,
         result: OperationResult(status: .ok))
-      replicator.notifyReader(token, shown, in: partition, isLinearizable: isLinearizable, mayRepeat: false, &shard)
+      replicator.notifyReader(token, shown, in: partition, needsRound: isLinearizable, mayRepeat: false, &shard)
       page.confirmations += 1
     }
     shard.turn.budget.charge(page.confirmations * TurnBudget.pendingCost)

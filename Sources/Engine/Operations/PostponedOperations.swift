@@ -229,10 +229,8 @@ struct PostponedOperations: ~Copyable {
 
   /// Keeps a copy of the operation with its entry. Returns false if it is too large for that.
   mutating func keepRequest(_ token: WaitToken, _ operation: UnsafePointer<Operation>) -> Bool {
-    let form = RequestForm(operation)
-    guard form.room <= Limits.repeatableRead else { return false }
-    entries[token.index].request = form.copy().baseAddress
-    return true
+    entries[token.index].request = RequestForm(operation).copy(limit: Limits.repeatableRead).baseAddress
+    return entries[token.index].request != nil
   }
 
   /// The tokens of all entries.

@@ -63,6 +63,12 @@ extension Owner {
     return there + added >= Owner.needed(newCount(pending), pending.replicationFactor)
   }
 
+  /// Whether one member's denial of a later epoch, together with this owner's, is as good as a round.
+  package mutating func isConfirmed(by member: MemberSlot) -> Bool {
+    pending == nil && member != slot && synced.contains(member)
+      && Owner.needed(synced.count + Int(eligibleCount), replicationFactor) <= 2
+  }
+
   private func newCount(_ pending: PendingResize) -> Int {
     synced.count - (pending.removed == nil ? 0 : 1) + (pending.added == nil ? 0 : 1)
   }

@@ -65,6 +65,9 @@ package struct Replica: Sendable {
     isStarted && epoch == promised && self.stream == stream
   }
 
+  /// The member that has opened a stream in the promised epoch, and therefore knows that epoch.
+  package var followed: MemberSlot? { isStarted && streamEpoch == promised ? source : nil }
+
   /// Takes over a log that was written by a lone node, or loaded from the journal.
   package mutating func restore(_ history: EpochHistory, upTo last: Offset) {
     hasGaps = false

@@ -220,33 +220,6 @@ extension Replicator {
       && owner.pointee.waiters.count < shard.limits.uncommitted
   }
 
-  // MARK: Reads
-
-  /// Whether a read may expose the log up to `offset` now. If not, `notifyReader` waits until it may.
-  mutating func mayShow(_ offset: Offset, in partition: PartitionID, isLinearizable: Bool, _ shard: inout Shard) -> Bool
-  {
-    let (part, last) = (shard.part(partition), shard.store.nextOffset(of: partition).previous)
-    state[part].appended(ifOwner: last)
-    guard state[part].isOwner else { return true }
-    let round = isLinearizable ? state[part].owner!.beginRound() : 0
-    return state[part].owner!.maySee(offset, round: round, last: last)
-  }
-
-  /// Reports the token as durable when `mayShow` holds.
-  ///
-  /// - Precondition: this node owns the partition.
-  mutating func notifyReader(
-    _ token: WaitToken, _ offset: Offset, in partition: PartitionID, isLinearizable: Bool, mayRepeat: Bool,
-    _ shard: inout Shard
-  ) {
-    let part = shard.part(partition)
-    let round = isLinearizable ? state[part].owner!.beginRound() : 0
-    let last = mayRepeat ? shard.store.nextOffset(of: partition).previous : nil
-    state[part].owner!.readers.append(Reader(token: token.rawValue, round: round, offset: offset, last: last))
-    state[part].owner!.expect(offset)
-    state.touch(part)
-  }
-
   // MARK: Timers
 
   /// Performs periodic work, such as retrying unresponsive followers and updating control plane requests.
@@ -381,6 +354,10 @@ extension Replicator {
   /// Updates the partition's request to the control plane. Once a handover starts, nothing may be appended, not even by
   /// the store itself: the successor must have the entire log ★ (Slot.tla: `StopRule`).
   mutating func updatePartitionRequest(_ part: Int, _ shard: inout Shard) {
+    // A follower requests something only during a fence.
+    if !state[part].leads, state[part].entry.isActive, state.partitionRequests.isEmpty {
+      return state.handOvers.note(part, isUnderWay: false, waits: false)
+    }
     noteOwnRecords(part, &shard)
     state.around.turn(to: state[part].entry)
     state.around.mayHandOver = state.handOvers.hasRoom

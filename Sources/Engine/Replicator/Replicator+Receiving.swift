@@ -129,7 +129,7 @@ extension Replicator {
     let part = shard.part(section.partition)
     let kind = section.kind
     switch kind {
-    case .reads: break
+    case .reads, .confirm, .confirmed: break
     case .result, .delta, .invalidate, .invalidated: state.touchWritten(part)
     default: state.touch(part)
     }
@@ -168,12 +168,7 @@ extension Replicator {
     case .invalidate: invalidate(section, slot, &shard)
     case .invalidated: invalidated(section.round, by: slot, &shard)
     case .append, .acknowledge, .grant: preconditionFailure("handled before")
-    case .confirmed:
-      if let reply = SurplusCopies.Ticket(round: section.round) {
-        return state.surplus.receive(reply: reply, part)
-      }
-      guard state[part].owner?.epoch == section.epoch else { return }
-      if state[part].owner!.confirmed(section.round, by: slot) { settle(part, &shard) }
+    case .confirmed: confirmed(section, slot, part, &shard)
     }
   }
 
@@ -321,32 +316,6 @@ extension Replicator {
     state[part].replica.didTruncate(to: offset.previous)
     state[part].replica.stopListening()
     state.noteFailure(StallReason(error), part)
-  }
-
-  /// Handles a member's request to drop its copy. The member retries if it gets no reply.
-  private mutating func release(
-    _ ticket: SurplusCopies.Ticket, _ section: SectionView, _ slot: MemberSlot, _ shard: inout Shard
-  ) {
-    guard state[shard.part(section.partition)].releases(slot, section.epoch, version: ticket.version),
-      state.isConnected(slot)
-    else { return }
-    makeRoom(24, Int(slot), &shard)
-    state.peers[Int(slot)]!.pointee.writer.pointee.round(
-      .confirmed, section.partition, section.epoch, ticket.grant)
-  }
-
-  /// Handles an owner's request to confirm its ownership for pending reads.
-  private mutating func confirm(_ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard) {
-    if let ticket = SurplusCopies.Ticket(round: section.round) { return release(ticket, section, slot, &shard) }
-    var deposed: [DeposedWait] = []
-    noteOwnRecords(part, &shard)
-    let confirms = state[part].confirms(section.epoch) { deposed.append($0) }
-    for wait in deposed { events.append(Event(wait)) }
-    if !state[part].leads { shard.store.setReplicated(section.partition, isPassive: true) }
-    guard confirms, state.peers[Int(slot)]?.pointee.isConnected == true else { return }
-    makeRoom(24, Int(slot), &shard)
-    state.peers[Int(slot)]!.pointee.writer.pointee.round(
-      .confirmed, section.partition, section.epoch, section.round)
   }
 
   /// Saves the result of a write with an idempotency key. The result arrives before its record.

@@ -269,15 +269,13 @@ extension Replicator {
   ) {
     let result = saved.result
     guard result.value.count <= shard.limits.copiedValue else { return }
-
     makeRoom(
       FrameLayout.padded(SectionLayout.resultCount + saved.key.count + result.value.count), slot, isAwaited: isAwaited,
       &shard)
     state.peers[slot]!.pointee.writer.pointee.result(
       id, epoch, stream: stream, offset: saved.basis.offset, fingerprint: told(saved.fingerprint, shard),
       time: saved.end - UInt64(shard.limits.idempotencyWindow), status: result.status.rawValue,
-      record: result.form.flags,
-      key: saved.key, value: result.value)
+      record: result.form.flags, key: saved.key, value: result.value)
   }
 
   /// Sends a replica's reply to its owner.

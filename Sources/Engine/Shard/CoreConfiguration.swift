@@ -52,9 +52,9 @@ package struct CoreConfiguration {
   /// Returns the resident memory of the process.
   package var residentBytes: (@Sendable () -> Int)?
   /// Bytes of memory out of use that are kept from the kernel at most.
-  var surplusLimit: Int { max(32 << 20, dataLimit / 8) }
+  @inline(always) var surplusLimit: Int { max(32 << 20, dataLimit / 8) }
   /// This core's part of the node's memory for data. A core without partitions only stages values.
-  var dataLimit: Int { index < shardCount ? memoryLimit : 0 }
+  @inline(always) var dataLimit: Int { index < shardCount ? memoryLimit : 0 }
   #if DEBUG
     /// A planted bug, for tests of the simulator's checkers.
     package var mutation: ReplicationMutation?

@@ -17,7 +17,7 @@ extension Core {
     let head: BatchResults.Head
     var value: UnsafeRawBufferPointer?
     if operation.pointee.kind == .put {
-      // A replicated put has its result later.
+      // A replicated put has its result later: see `trySubmittedPut`.
       guard !shard.isReplicated, let stored = tryPut(operation, over: nil, hint: nil) else { return false }
       head = BatchResults.Head(status: stored.status, revision: stored.revision(in: key.partition))
     } else {

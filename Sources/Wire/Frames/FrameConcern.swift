@@ -15,11 +15,15 @@
   package var sync: SyncMode
   /// Milliseconds that the answer may wait for other nodes; 0 for the node's own limit.
   package var timeout: UInt32
+  /// Of a forwarded linearizable read: its sender has promised no later epoch than the receiver's.
+  package var confirmsOwner: Bool = false
   /// Whether all fields have values that a correct sender writes.
   package let isSound: Bool
 
   /// Bytes of it.
   package static var count: Int { 8 }
+  /// The read level that stands for `linearizable` with `confirmsOwner`.
+  private static var confirmingLevel: UInt8 { 0x82 }
 
   package init(
     write: WriteConcern = .majority, read: ReadLevel = .local, sync: SyncMode = .inherited, timeout: UInt32 = 0
@@ -34,7 +38,8 @@
   init(_ bytes: UnsafeRawPointer) {
     let word = UInt64(littleEndian: bytes.loadUnaligned(as: UInt64.self))
     write = WriteConcern(rawValue: UInt16(truncatingIfNeeded: word))
-    let level = ReadLevel(rawValue: UInt8(truncatingIfNeeded: word >> 16))
+    confirmsOwner = UInt8(truncatingIfNeeded: word >> 16) == Self.confirmingLevel
+    let level = confirmsOwner ? .linearizable : ReadLevel(rawValue: UInt8(truncatingIfNeeded: word >> 16))
     read = level ?? .local
     let mode = SyncMode(rawValue: UInt8(truncatingIfNeeded: word >> 24))
     sync = mode ?? .inherited
@@ -45,7 +50,7 @@
   }
 
   func write(to target: UnsafeMutableRawPointer) {
-    let modes = UInt64(read.rawValue) | UInt64(sync.rawValue) << 8
+    let modes = UInt64(confirmsOwner ? Self.confirmingLevel : read.rawValue) | UInt64(sync.rawValue) << 8
     let word = UInt64(write.rawValue) | modes << 16 | UInt64(timeout) << 32
     target.storeBytes(of: word.littleEndian, as: UInt64.self)
   }
