@@ -209,6 +209,13 @@ def test_a_full_node_drains_its_queue(io: str, count: int, size: int, failures: 
         assert queue.figures() == (1, 0, failures)
 
 
+def test_a_cache_that_is_full_of_jobs_refuses_appends_at_once(io: str) -> None:
+    with settled_nodes(io, 3, "--evict", "lru", memory="32MiB") as nodes:
+        queue = Queue(nodes[0]).configure(trim=True)
+        added = fill(queue, 2000)
+        assert len(queue.drain()) == added
+
+
 @extended
 @pytest.mark.parametrize("remedy", ["discard", "requeue", "delete"])
 def test_a_node_that_is_full_of_dead_letters_can_be_emptied(io: str, remedy: str) -> None:

@@ -19,6 +19,9 @@ extension Store {
     }
     if sums.keys != count { return "\(sums.keys) keys, counted \(count)" }
     if sums.live != liveBytes { return "\(sums.live) live bytes, counted \(liveBytes)" }
+    var messages: Int = 0
+    for index in 0..<partitionTotal { partitions[index].logs?.visit { messages += $0.pointee.bytes } }
+    if messages != messageBytes { return "\(messages) bytes of messages, counted \(messageBytes)" }
     if sums.dead != deadBytes { return "\(sums.dead) dead bytes, counted \(deadBytes)" }
     if sums.victims != victimBytes { return "\(sums.victims) bytes of victims, counted \(victimBytes)" }
     if sums.pages + stagedPages + hand.historyPages + ordered.pages != pages.usedPages {

@@ -369,8 +369,9 @@ extension Store {
       free(p, segment, forgets: false)
       segment = next
     }
-    let logs: (pages: [Int], bytes: Int) = removeLogs(p)
+    let logs: (pages: [Int], bytes: Int, messageBytes: Int) = removeLogs(p)
     logBytes -= logs.bytes
+    messageBytes -= logs.messageBytes
     for page in logs.pages { pages.free(page, count: 1) }
     countVictim(p, -p.pointee.victimBytes)
     clearTable(p)

@@ -210,6 +210,8 @@ package struct Store: ~Copyable {
   var trims: TrimSchedule = TrimSchedule()
   /// Bytes of the logs' descriptors.
   var logBytes: Int = 0
+  /// The part of `liveBytes` that messages take, which are never evicted.
+  var messageBytes: Int = 0
   /// What descriptors beyond their allowance take from new data and from saved results; see `balanceDescriptors`.
   var excessLogPages: Int = 0
   var excessMapBytes: Int = 0

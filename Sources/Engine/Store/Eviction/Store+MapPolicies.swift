@@ -67,7 +67,8 @@ extension Store {
   /// A store with hardly anything to evict behaves like one that doesn't evict: when it is full, it refuses writes.
   mutating func updateIsEvicting() {
     if policies.areLimitsStale { policies.recount() }
-    let bytes: Int = evictsByDefault ? liveBytes - victimBytes - policies.bytes.protected : policies.bytes.evictable
+    let protected: Int = policies.bytes.protected + messageBytes
+    let bytes: Int = evictsByDefault ? liveBytes - victimBytes - protected : policies.bytes.evictable
     isEvicting = (evictsByDefault || policies.hasEvictingMap) && bytes >= (liveBytes - victimBytes) / 64
   }
 

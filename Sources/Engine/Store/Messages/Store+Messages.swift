@@ -195,6 +195,7 @@ extension Store {
     p.pointee.nextOffset = offset &+ 1
     p.pointee.used &+= room
     liveBytes &+= room
+    messageBytes &+= room
     log.pointee.append(position(message), room: room, base)
     // Its age may be limited.
     if log.pointee.count == 1 { trims.add(log) }
@@ -260,6 +261,7 @@ extension Store {
       let message = record(log.pointee.entry(log.pointee.first, base).pointee)
       guard message.offset.rawValue <= p.pointee.committed else { break }
       log.pointee.removeFirst(room: message.room)
+      messageBytes &-= message.room
       countDead(p, message)
       gone += 1
     }
@@ -274,12 +276,15 @@ extension Store {
     }
     log.pointee.removeLast(room: message.room)
     liveBytes &-= message.room
+    messageBytes &-= message.room
   }
 
-  /// Forgets the logs of a partition whose records are gone. Returns their pages and the bytes of their descriptors.
-  func removeLogs(_ p: UnsafeMutablePointer<Partition>) -> (pages: [Int], bytes: Int) {
-    var freed: (pages: [Int], bytes: Int) = ([], 0)
+  /// Forgets the logs of a partition whose records are gone. Returns their pages, and the bytes of their descriptors
+  /// and messages.
+  func removeLogs(_ p: UnsafeMutablePointer<Partition>) -> (pages: [Int], bytes: Int, messageBytes: Int) {
+    var freed: (pages: [Int], bytes: Int, messageBytes: Int) = ([], 0, 0)
     p.pointee.logs.take()?.visit { log in
+      freed.messageBytes += log.pointee.bytes
       freed.pages += log.pointee.removePages()
       freed.bytes += log.pointee.footprint
       log.destroy()
