@@ -8,6 +8,7 @@ from urllib.parse import quote
 import pytest
 
 import frames
+import pipelines
 from http1 import request
 from maps import call, configure, settled_nodes
 from node import until
@@ -47,15 +48,25 @@ def batch(client, query, keys, values=(), headers=None):
 
 
 def test_an_acknowledged_write_is_never_applied_again(nodes, key, session):
-    for target in f"{key}?op=incr", f"/v1/logs{key}":
-        body, first = (b"", 1) if "incr" in target else (b"message", 3)
+    for target, body, first in ((f"{key}?op=incr", b"", 1), (f"/v1/logs{key}", b"message", 3),
+                                (f"/v1/logs{key}?split=lines", b"a\nb", 5)):
         results = [node.call("POST", target, body, session(first, first)) for node in nodes]
         assert {(each.status, each.body) for each in results} == {(201, results[0].body)}
         assert nodes[0].call("POST", target, body, session(first + 1, first + 1)).status < 300
         for node in nodes:
             assert node.call("POST", target, body, session(first, first)).problem(422)["code"] == "acknowledged"
     assert nodes[0].call("GET", f"{key}?read=linearizable").body == b"2"
-    assert len(call(nodes[0], "GET", f"/v1/logs{key}")["messages"]) == 2
+    assert len(call(nodes[0], "GET", f"/v1/logs{key}")["messages"]) == 6
+
+
+def test_the_results_of_a_busy_producer_are_not_data(start):
+    node = start(memory="64MiB")
+    call(node, "PUT", "/v1/logs/busy", '{"keep":{"messages":10}}')
+    appends = [request("POST", "/v1/logs/busy?split=lines", b"a\nb", {"Idempotency-Key": f"key-{number}"})
+               for number in range(20_000)]
+    assert set(pipelines.statuses(node, appends + appends)) == {201}
+    assert call(node, "GET", "/v1/logs/busy?from=-1")["messages"][0]["position"] == 40_000
+    assert pipelines.metric(node, "kvd_log_live_bytes") < 500_000
 
 
 def test_a_relayed_failure_keeps_its_code(nodes, key):

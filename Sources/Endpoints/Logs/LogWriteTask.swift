@@ -27,6 +27,11 @@ final class LogWriteTask: HTTPTask, RequestTask {
   }
 
   func start(_ context: inout some TaskHost) {
+    if operation.hasOptions, context.cluster.permits(.sessions), let client = context.connections.find(connection) {
+      let now: UInt64 = context.monotonicMilliseconds
+      operation.options.keyRate = context.connections.keyRates.rate(
+        of: operation.options.idempotencyKey, from: client.pointee.address, now: now)
+    }
     if operation.kind == .appendMessage { prepareRetries(&context) }
     Fingerprint.assign(to: &operation)
     if let result = submit(operation, &context) { receive(result, element: 0, &context) }

@@ -87,7 +87,7 @@ extension Keyspace {
       return discardStaged(operation, OperationResult(problem), &shard)
     }
     if operation.pointee.kind == .restoreRecords { return restoreRecords(operation, &shard) }
-    let isRepeatable: Bool = Self.savesResult(of: operation)
+    let isRepeatable: Bool = Self.savesResult(of: operation, shard)
     if isRepeatable, let first = firstResult(of: operation, &shard) { return discardStaged(operation, first, &shard) }
     if isRepeatable, !admitsResult(of: operation, shard) {
       reportResultShortage(&shard)
@@ -101,13 +101,13 @@ extension Keyspace {
     return result
   }
 
-  /// Whether `results` keeps the operation's result. Takes and most appends keep theirs in records.
-  static func savesResult(of operation: UnsafePointer<Operation>) -> Bool {
+  /// Whether `results` keeps the operation's result. Takes keep theirs in records, as appends do in older clusters.
+  static func savesResult(of operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Bool {
     let (kind, key): (OperationKind, UnsafeRawBufferPointer) = (
       operation.pointee.kind, operation.pointee.options.idempotencyKey
     )
-    guard kind == .appendMessage else { return !key.isEmpty && kind.isWrite && kind != .takeMessages }
-    return SessionKey(key) != nil && operation.pointee.options.range?.count != 1
+    guard !key.isEmpty, kind.isWrite, kind != .takeMessages else { return false }
+    return kind != .appendMessage || shard.cluster.permits(.sessions) || SessionKey(key) != nil
   }
 
   /// Returns the saved result of an earlier write with the same idempotency key; nil if there is no valid one.
@@ -120,6 +120,7 @@ extension Keyspace {
     else { return nil }
     #if DEBUG
       if shard.configuration.mutation == .ignoresSessionFloors, first.end == .max { return nil }
+      if shard.configuration.mutation == .repeatsMessages, operation.pointee.kind == .appendMessage { return nil }
     #endif
     let hasLapsed = hasLapsed(
       first.result, operation, written: first.end - UInt64(shard.limits.idempotencyWindow), &shard)

@@ -41,7 +41,10 @@ extension Keyspace {
       let name = shard.turn.scratch.copy([UInt8](key.name) + [0] + operation.pointee.options.idempotencyKey)
       resultKey = KeyRef.append(name, to: key)
       if let known = appended(resultKey!, operation, count: count, settings, &shard) { return known }
-      if Self.savesResult(of: operation), shard.cluster.permits(.sessions) { resultKey = nil }
+      // A record outlasts a saved result, but counts as data. Busy clients would fill the node with them.
+      let isBusy: Bool =
+        operation.pointee.options.keyRate != .low || SessionKey(operation.pointee.options.idempotencyKey) != nil
+      if isBusy, shard.cluster.permits(.sessions) { resultKey = nil }
     }
     if settings.groups != .absent, isQueueFull(key, settings, adding: count, bytes: body.count, shard) {
       return OperationResult(.queueFull)
