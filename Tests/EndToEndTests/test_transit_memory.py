@@ -109,6 +109,19 @@ def test_stalled_watchers_do_not_keep_a_cache_from_storing(start):
         until(holds_all, "the values fit", 20, every=0.5)
 
 
+@pytest.mark.parametrize("target, headers", [
+    ("/value?touch=1h", {}), ("/value?read=linearizable", {"Range": "bytes=1-"})], ids=["touch", "range"])
+def test_copied_results_stay_within_the_headroom(cluster, target, headers):
+    nodes = cluster.start(None, "--cores", "4", memory="64MiB")
+    cluster.until_in_step(nodes)
+    assert nodes[0].call("PUT", "/value", bytes(1_000_000)).status == 201
+    with ExitStack() as stack:
+        for node in nodes:
+            clients = [stack.enter_context(node.connect(receive_buffer=4096)).socket for _ in range(40)]
+            send_until_stalled(node, dict.fromkeys(clients, memoryview(request("GET", target, headers=headers) * 8)))
+        assert max(map(peak_bytes, nodes)) < (1.15 * 64 + 64) * 2 ** 20
+
+
 def test_copies_of_cached_values_follow_the_memory(cluster):
     nodes = cluster.start(None, "--cores", "1", memory="64MiB")
     cluster.until_in_step(nodes)

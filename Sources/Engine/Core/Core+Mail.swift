@@ -192,8 +192,13 @@ extension Core {
       let value = at + literal
       result.value = UnsafeRawBufferPointer(start: value, count: result.value.count)
     }
-    guard reply.isShared else { return finish(reply.target, result, pin: reply.pin) }
-    let pin = connections.share(mailed: &result, limit: limits.collectedBytes)
+    var pin: Pin = reply.pin
+    if reply.isShared {
+      pin = connections.share(mailed: &result, limit: limits.collectedBytes)
+    } else if pin.kind == .heap {
+      pin = Pin(kind: .counted, core: 0, segment: 0)
+      connections.collectedBytes += result.value.count
+    }
     finish(reply.target, result, pin: pin)
   }
 }

@@ -156,6 +156,13 @@ extension Core {
       tryAgain(entry, of: request, version: 0)
       return true
     }
+    // Pages have reserved their memory.
+    if reply.length > Limits.largeValue, [.get, .pointerGet, .takeMessages].contains(answer.pointee.kind),
+      !connections.admits(reply.length, limits)
+    {
+      complete(entry.token, OperationResult(answer.pointee.kind.isWrite ? .resultDropped : .overloaded))
+      return true
+    }
     var result = OperationResult(status: Status(rawValue: UInt16(reply.status)))
     if result.status.isError { result.problem = Problem(result.status) }
     if reply.revision != FrameRevision.absent {
@@ -302,7 +309,10 @@ extension Core {
   ) {
     link.pointee.value = nil
     let hash = value.hash.finish()
-    guard let block = value.block else { return complete(value.token, OperationResult(.overloaded)) }
+    guard let block = value.block else {
+      let isWrite: Bool = operations.postponed.find(value.token)?.pointee.kind.isWrite == true
+      return complete(value.token, OperationResult(isWrite ? .resultDropped : .overloaded))
+    }
     let total = value.lead + value.count
     value.prefix.withUnsafeBytes { prefix in
       let record = RecordView(prefix.baseAddress!)

@@ -352,6 +352,11 @@ extension Problem {
       .tooLarge, "Not applied: the operation exceeds the frame size limit of the node that owns the key (limits.frame)."
     )
   }
+  static var resultDropped: Problem {
+    Problem(
+      .unknownResult,
+      "Unknown: this node had no memory for the owner's response. Read the key, or retry with an Idempotency-Key.")
+  }
   static var linkLost: Problem {
     Problem(
       .unknownResult,

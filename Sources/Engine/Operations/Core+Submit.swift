@@ -57,6 +57,10 @@ extension Core {
   mutating func perform(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
+    if operation.pointee.hasOptions, Operation.copiesValue(operation), !connections.admitsCopy(for: operation, shard) {
+      shard.metrics.count(.overloaded)
+      return refuse(operation, .overloaded)
+    }
     if operation.pointee.mayLongPoll { return readPatiently(operation, target) }
     if keyspace.maps.requiresSync(operation) { return performSynced(operation, target) }
     guard shard.isReplicated && shard.mayWait(operation) else { return execute(operation) }

@@ -86,6 +86,8 @@ struct PostponedOperations: ~Copyable {
   private var free: Int32 = -1
   /// How many wait.
   private(set) var count = 0
+  /// The bytes of their results' large copies.
+  private(set) var copiedBytes: Int = 0
   private let buckets: UnsafeMutableBufferPointer<Int32>
   /// The last tick of the wheel that was looked at.
   private var tick: UInt64 = 0
@@ -128,6 +130,7 @@ struct PostponedOperations: ~Copyable {
       previous: -1, isUsed: true)
     link(index)
     count += 1
+    if pin.kind == .none { copiedBytes &+= Self.counted(result) }
     return WaitToken(index: index, generation: generation)
   }
 
@@ -172,6 +175,7 @@ struct PostponedOperations: ~Copyable {
   /// Makes it wait for something else.
   mutating func change(_ token: WaitToken, _ reason: WaitReason, _ result: OperationResult) {
     guard find(token) != nil else { return }
+    copiedBytes += Self.counted(result) - Self.counted(entries[token.index].result)
     entries[token.index].result.value.deallocate()
     entries[token.index].result = Self.copy(result)
     entries[token.index].reason = reason
@@ -266,6 +270,12 @@ struct PostponedOperations: ~Copyable {
     entries[index].next = free
     free = Int32(index)
     count -= 1
+    if copiedBytes > 0, entries[index].pin.kind == .none { copiedBytes -= Self.counted(entries[index].result) }
+  }
+
+  @inline(__always)
+  private static func counted(_ result: OperationResult) -> Int {
+    result.value.count > Limits.largeValue ? result.value.count : 0
   }
 
   /// What is wrong with the table; nil if nothing is.

@@ -153,6 +153,18 @@ extension Operation {
     switch operation.pointee.kind {
     case .append, .touch, .pointerGet, .pointerSet, .pointerRemove, .mergePatch, .jsonPatch: true
     case .increment: operation.pointee.hasOptions && !operation.pointee.options.pointer.isEmpty
+    case .get, .put, .delete: operation.pointee.hasOptions && copiesValue(operation)
+    default: false
+    }
+  }
+
+  /// Whether the result of an operation with options is a copy of stored bytes, rather than a reference to the log.
+  @inline(__always)
+  static func copiesValue(_ operation: UnsafePointer<Operation>) -> Bool {
+    switch operation.pointee.kind {
+    case .get: operation.pointee.isRelayed && operation.pointee.options.bounds != nil
+    case .put, .delete, .touch: operation.pointee.options.bounds?.returnsOld == true
+    case .pointerGet, .takeMessages: true
     default: false
     }
   }
