@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import re
 import signal
 import subprocess
 import tempfile
@@ -56,13 +57,26 @@ def run(release, script, shared, seconds=60):
     return done.stdout
 
 
-class Booted:
-    """A system with systemd as its first process."""
+def _new_cgroup():
+    """A child of this process's cgroup. Systems that share a cgroup delete those of each other's services."""
+    hybrid = Path("/sys/fs/cgroup/unified")
+    own, = re.findall(r"^0::/(.*)", Path("/proc/self/cgroup").read_text(), re.MULTILINE)
+    group = (hybrid if hybrid.is_dir() else hybrid.parent) / own / f"kvd-{os.getpid()}-{next(_numbers)}"
+    group.mkdir()
+    return group
 
-    def __init__(self, release, shared):
+
+class Booted:
+    """A system with systemd as its first process. With a `host` of a `namespaces.Network`, it is on that network."""
+
+    def __init__(self, release, shared, host=None):
+        network = [f"--network-namespace-path=/run/netns/{host.namespace}"] if host else []
+        self._group = group = _new_cgroup()
         self._nspawn = subprocess.Popen(
-            _nspawn(release, shared, "--boot", "--console=pipe"), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL, env={**os.environ, "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"})
+            _nspawn(release, shared, "--boot", "--console=pipe", *network), stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+            env={**os.environ, "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"},
+            preexec_fn=lambda: (group / "cgroup.procs").write_text(str(os.getpid())))
         try:
             until(self._is_up, "the system is up", 60, 0.1)
         except BaseException:
@@ -92,3 +106,7 @@ class Booted:
             for pid in self._first():
                 os.kill(int(pid), signal.SIGKILL)
         self._nspawn.wait(20)
+        if self._group.exists():
+            until(lambda: "populated 0" in (self._group / "cgroup.events").read_text(), "its processes have ended")
+            for group, _, _ in os.walk(self._group, topdown=False):
+                os.rmdir(group)
