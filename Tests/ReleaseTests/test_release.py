@@ -9,6 +9,7 @@ import pytest
 import yaml
 from helm_python.chart import Chart
 
+from manual import edited
 from node import BINARY, ROOT, Node
 from quick_start import assert_prints, blocks
 
@@ -82,16 +83,29 @@ def test_the_python_library_installs_and_runs_its_quick_start(dist, server, tmp_
     run("venv/bin/pip", "install", "--quiet", "--disable-pip-version-check",
         wheel if source == "wheel" else f"kvd @ git+file://localhost{ROOT}#subdirectory=Clients/python", cwd=tmp_path)
     assert list(tmp_path.glob("venv/lib/*/site-packages/kvd/py.typed"))
-    for page in ("docs/python.md", "README.md"):
-        assert_prints(blocks(page, "python")[0], tmp_path / "venv/bin/python", tmp_path / "app.py", server)
+    assert_prints(blocks("docs/python.md", "python")[0], tmp_path / "venv/bin/python", tmp_path / "app.py", server)
+
+
+def test_the_readme_finds_kvd_and_installs_the_libraries_in_the_order_given(server, tmp_path):
+    (tmp_path / "kvd").symlink_to(BINARY)
+    assert server.call("PUT", "/greeting", "hello, world").status == 201
+    script = edited("".join(blocks("README.md", "sh")), "$PWD/.build/release", str(tmp_path)) + "pwd"
+    environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+    environment |= {"KVD_NODE": server.url, "TMPDIR": str(tmp_path), "npm_config_offline": "true"}
+    # Errors on the left of `&&` do not end a script.
+    printed = subprocess.run(["bash", "-ec", script.replace(" && ", "; ")], cwd=ROOT, env=environment, check=True,
+                             stdout=subprocess.PIPE, text=True).stdout
+    assert printed.startswith("hello, world") and "active, goose" in printed
+    scratch = tmp_path / printed.splitlines()[-1]
+    for language, command, name in ("python", scratch / "venv/bin/python", "app.py"), ("js", "node", "app.mjs"):
+        assert_prints(blocks("README.md", language)[0], command, scratch / name, server, env=environment)
 
 
 def test_the_node_library_installs_and_runs_its_quick_start(dist, server, tmp_path, version):
     (tmp_path / "package.json").write_text("{}")
     run("npm", "install", "--offline", "--no-audit", "--cache", "cache", dist / f"kvd-client-{version}.tgz",
         cwd=tmp_path)
-    for page in ("docs/node.md", "README.md"):
-        assert_prints(blocks(page, "js")[0], "node", tmp_path / "app.mjs", server)
+    assert_prints(blocks("docs/node.md", "js")[0], "node", tmp_path / "app.mjs", server)
     assert run("node", "--print", 'require("kvd-client").Client.name', cwd=tmp_path) == "Client"
     run(ROOT / ".ci/install", "node", cwd=tmp_path)
     shutil.copytree(ROOT / ".build/node-types", tmp_path / "node_modules/@types")
