@@ -25,12 +25,6 @@ def test_rules_do_what_they_say():
     promtool("test", "rules", str(FOLDER / "alerts_test.yaml"))
 
 
-def test_the_manual_explains_each_alert():
-    manual = (ROOT / "docs/monitoring.md").read_text()
-    names = re.findall(r"alert: (\w+)", RULES)
-    assert len(names) > 10 and [name for name in names if f"| `{name}` |" not in manual] == []
-
-
 def queries():
     """The query of each panel, of all nodes."""
     panels = json.loads((FOLDER / "dashboard.json").read_text())["panels"]

@@ -1,5 +1,6 @@
 # Prometheus alert rules for kvd. The scrape job must be called "kvd"; each of its targets is a node's /metrics.
 # Several clusters must differ in one of the target labels cluster, namespace and service.
+# The annotation `runbook` names each alert's entry in kvd's manual.
 # Test them with: promtool test rules alerts_test.yaml
 groups:
   - name: kvd
@@ -9,6 +10,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#a-node-is-down
           summary: "kvd node {{ $labels.instance }} is not responding"
           description: Other nodes have taken over its keys. Restart it, or start a replacement.
 
@@ -25,6 +27,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#a-node-is-down
           summary: "{{ $value }} pods of kvd {{ $labels.namespace }}/{{ $labels.service }} are not running"
           description: kubectl describe pod shows why a pod is Pending.
 
@@ -33,6 +36,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#no-metrics
           summary: Prometheus has no kvd targets
           description: No node is running, or the scrape job is missing or not named kvd.
 
@@ -41,6 +45,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/runbook.md#most-nodes-are-down
           summary: "kvd node {{ $labels.instance }} is read-only"
           description: It can't reach a majority of its cluster. Check the network, and whether enough nodes are running.
 
@@ -49,6 +54,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/runbook.md#most-nodes-are-down
           summary: "{{ $value }} kvd partitions accept no writes"
           description: Too few of their nodes are up. Restart them with their data directories. If their data is gone, run kvd recover.
 
@@ -58,6 +64,7 @@ groups:
             or sum by (job, cluster, namespace, service) (increase(kvd_lost_writes_total{job="kvd"}[1h])) > 0
         labels: {severity: critical}
         annotations:
+          runbook: docs/runbook.md#data-was-lost
           summary: kvd has lost data
           description: GET /v1/lost lists the partitions that restarted empty, and the writes that a failover dropped.
 
@@ -71,6 +78,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/runbook.md#data-was-lost
           summary: "All kvd nodes restarted at {{ $value | humanizeTimestamp }}, and all earlier data is lost"
           description: Restore a snapshot. With --data-dir, data survives a stop of all nodes.
 
@@ -81,7 +89,8 @@ groups:
               max by (job, cluster, namespace, service) (kvd_uptime_seconds{job="kvd"}) > 3600
         labels: {severity: critical}
         annotations:
-          summary: "kvd was restored from a snapshot of {{ $value | humanizeTimestamp }}"
+          runbook: docs/runbook.md#all-nodes-crashed
+          summary: "kvd restarted with its saved data of {{ $value | humanizeTimestamp }}"
           description: Writes after that time are lost, and deleted keys may be back. See restored in GET /v1/lost.
 
       - alert: KvdJournalLagging
@@ -89,6 +98,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#a-disk-is-full-or-slow
           summary: "The journal of kvd node {{ $labels.instance }} is lagging"
           description: Its disk is slow, full or failing, so a crash could lose more than one second of writes.
 
@@ -97,6 +107,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#a-disk-is-full-or-slow
           summary: "kvd node {{ $labels.instance }} can't save snapshots"
           description: A crash of all nodes would lose more than it should. Its log says why.
 
@@ -108,6 +119,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#a-node-stays-unready
           summary: "{{ $value }} kvd partitions have fewer copies than --replicas specifies"
           description: The loss of another node may stop writes. Add a node, or memory, or lower --replicas.
 
@@ -116,6 +128,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#a-node-stays-unready
           summary: The loss of one zone would stop writes to kvd
           description: kvd ls names the zone and the remedy. Surviving such a loss requires nodes in three zones.
 
@@ -124,6 +137,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#a-node-stays-unready
           summary: "{{ $value }} copies on kvd node {{ $labels.instance }} make no progress: {{ $labels.reason }}"
           description: kvd ls names the cause and the remedy. Do not stop other nodes until the copies have caught up.
 
@@ -132,6 +146,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#links-or-threads-fail
           summary: "kvd node {{ $labels.instance }} has no working link to {{ $value }} other nodes"
           description: kvd ls names them. Check firewalls, routes and the MTU for the peer port.
 
@@ -140,6 +155,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#links-or-threads-fail
           summary: "{{ $value }} threads of kvd node {{ $labels.instance }} are stuck"
           description: Restart the node once its /livez fails, which means that other nodes have its data.
 
@@ -148,6 +164,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/runbook.md#two-clusters
           summary: Two kvd clusters have the same name
           description: Clients may read and write different data. kvd ls says which nodes to restart.
 
@@ -155,6 +172,7 @@ groups:
         expr: max by (job, cluster, namespace, service) (max_over_time(kvd_full_nodes{job="kvd"}[2m])) > 0
         labels: {severity: critical}
         annotations:
+          runbook: docs/runbook.md#memory-is-full
           summary: kvd refuses writes because memory is full
           description: Delete keys, raise --memory, add nodes, or start all nodes with --evict lru.
 
@@ -164,6 +182,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#memory-is-full
           summary: "kvd node {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
           description: When it is full it refuses writes, or evicts keys. Raise --memory, or add nodes.
 
@@ -176,6 +195,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#errors-or-slow-requests
           summary: "kvd node {{ $labels.instance }} fails {{ $value | humanizePercentage }} of its requests"
           description: The body of each response says why.
 
@@ -186,6 +206,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#errors-or-slow-requests
           summary: "kvd node {{ $labels.instance }} is slow"
           description: >-
             1 % of its requests take longer than {{ $value | humanizeDuration }}. Check its CPU and network.
@@ -194,6 +215,7 @@ groups:
         expr: resets(kvd_uptime_seconds{job="kvd"}[30m]) >= 3
         labels: {severity: critical}
         annotations:
+          runbook: docs/runbook.md#a-node-is-down
           summary: "kvd node {{ $labels.instance }} keeps restarting"
           description: Each time its data must be copied from other nodes. Its log says why it exits.
 
@@ -202,6 +224,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#certificates
           summary: "The {{ $labels.certificate }} certificate of kvd node {{ $labels.instance }} expires within a week"
           description: Replace its file. The node reloads it without a restart.
 
@@ -210,6 +233,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/runbook.md#certificates
           summary: "kvd node {{ $labels.instance }} cannot load its changed TLS files"
           description: It still uses the old ones, but may not start again. Its log has the reason.
 
@@ -220,5 +244,6 @@ groups:
         for: 1h
         labels: {severity: info}
         annotations:
+          runbook: docs/runbook.md#a-node-stays-unready
           summary: kvd nodes have different versions
           description: An upgrade wasn't finished. New features are available once all nodes have the new version.

@@ -65,6 +65,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kvd, instance: n1}
             exp_annotations:
+              runbook: docs/runbook.md#a-node-is-down
               summary: "kvd node n1 is not responding"
               description: Other nodes have taken over its keys. Restart it, or start a replacement.
       - alertname: KvdLinksFailed
@@ -72,6 +73,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kvd, instance: n2}
             exp_annotations:
+              runbook: docs/runbook.md#links-or-threads-fail
               summary: "kvd node n2 has no working link to 2 other nodes"
               description: kvd ls names them. Check firewalls, routes and the MTU for the peer port.
       - alertname: KvdCoreStalled
@@ -79,6 +81,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kvd, instance: n2}
             exp_annotations:
+              runbook: docs/runbook.md#links-or-threads-fail
               summary: "1 threads of kvd node n2 are stuck"
               description: Restart the node once its /livez fails, which means that other nodes have its data.
       - alertname: KvdPartitionsStalled
@@ -86,6 +89,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kvd}
             exp_annotations:
+              runbook: docs/runbook.md#most-nodes-are-down
               summary: 341 kvd partitions accept no writes
               description: Too few of their nodes are up. Restart them with their data directories. If their data is gone, run kvd recover.
     promql_expr_test:
