@@ -74,10 +74,14 @@ private struct ServiceState {
   private var status = ""
   /// When the start counts as finished although the node isn't ready (monotonic nanoseconds).
   private let startDeadline: UInt64
+  /// Since when the node has been waiting for other nodes.
+  private var waitingSince: UInt64?
   private var nextExtension: UInt64 = 0
   /// The fewest bytes that were left to hand over.
   private var remainingBytes = Int.max
 
+  /// Longer than a node needs to hear a running cluster, and for that cluster to elect a leader.
+  private static var longestWait: UInt64 { 4_000_000_000 }
   /// Asks for 30 s from now. It never shortens the unit's own timeout.
   private static var timeoutExtension: String { "EXTEND_TIMEOUT_USEC=30000000" }
 
@@ -97,9 +101,10 @@ private struct ServiceState {
   }
 
   private mutating func starting(_ view: ClusterView?, isReady: Bool, now: UInt64) -> [String] {
-    // A node that waits for others must not hold up whoever is about to start them.
-    hasSentReady =
-      isReady || now >= startDeadline || ![nil, .verifyingSnapshot, .openingDirectory].contains(view?.waiting)
+    // A node that waits for others must not hold up whoever is about to start them. But each start begins with a wait.
+    let awaitsOthers: Bool = ![nil, .verifyingSnapshot, .openingDirectory].contains(view?.waiting)
+    waitingSince = awaitsOthers ? waitingSince ?? now : nil
+    hasSentReady = isReady || now >= min(startDeadline, waitingSince.map { $0 + Self.longestWait } ?? .max)
     if hasSentReady { return ["READY=1"] }
     guard now >= nextExtension else { return [] }
     nextExtension = now + 5_000_000_000
