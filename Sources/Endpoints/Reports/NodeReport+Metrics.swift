@@ -21,7 +21,7 @@ extension NodeReport {
     text.add(
       "kvd_cluster_founded_timestamp_seconds \(MetricsText.seconds((topology.cluster.foundingTime ?? 0) &* 1_000_000))")
     let isRestored = topology.isRestoring || topology.recovery.source != nil
-    text.describe("kvd_cluster_restored", "gauge", "1 if the cluster was founded with a snapshot.")
+    text.describe("kvd_cluster_restored", "gauge", "1 if the cluster was started from saved data.")
     text.add("kvd_cluster_restored \(isRestored ? 1 : 0)")
   }
 

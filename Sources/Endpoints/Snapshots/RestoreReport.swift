@@ -30,10 +30,10 @@ extension ClusterView {
       text.describe(name, "gauge", help)
       text.add("\(name) \(value)")
     }
-    gauge("kvd_restoring", "1 while the cluster restores a snapshot.", topology?.isRestoring == true ? 1 : 0)
+    gauge("kvd_restoring", "1 while the cluster loads saved data.", topology?.isRestoring == true ? 1 : 0)
     gauge(
       "kvd_restored_loss_timestamp_seconds",
-      "Time of the restored snapshot if later writes may have been lost, otherwise 0.",
+      "Time of the restored data if later writes may have been lost, otherwise 0.",
       (topology?.recovery).flatMap { $0.mayHaveLostWrites ? $0.source?.time : nil }.map { $0 / 1000 } ?? 0)
     gauge("kvd_snapshot_failed", "1 if this node's last snapshot failed.", saving?.failure == nil ? 0 : 1)
     let journal = saving?.journal ?? JournalHealth()
