@@ -2,6 +2,7 @@
 
 import resource
 import shutil
+import signal
 import socket
 from contextlib import ExitStack
 
@@ -55,6 +56,28 @@ def test_the_operator_decides_between_two_histories(site, origin):
     recover(wanted)
     until_serving([wanted, fresh])
     assert [get(fresh, key) for key in ("/shared", "/wanted", "/other")] == [b"v", b"v", 404]
+
+
+def test_the_majority_does_not_give_way_to_a_branch_unasked(site):
+    nodes = start_all(site, 0, 1, 2)
+    until_serving(nodes)
+    put(nodes[0], "/shared?sync=true&w=all", b"v")
+    site.until_keepers(0, 1, 2)
+    nodes[0].send_signal(signal.SIGSTOP)
+    for number in range(3):
+        put(nodes[1], f"/majority{number}?sync=true", b"v")
+    kill(nodes)
+    branch, = site.start(0, is_ready=False)
+    awaited(branch)
+    recover(branch)
+    put(branch, "/branch?sync=true", b"v")
+    kill([branch])
+    nodes = start_all(site, 0, 1, 2)
+    until(lambda: "different history" in awaited(nodes[0]), "the branch asks")
+    until(lambda: "--keep" in run_kvd("recover", nodes[1].url, "--yes").stderr, "the majority refuses")
+    assert run_kvd("recover", nodes[1].url, "--yes", "--keep").returncode == 0
+    until_serving(nodes[1:])
+    assert get(nodes[1], "/majority2") == b"v"
 
 
 def test_data_of_another_cluster_name_loses_and_is_kept(site):

@@ -49,6 +49,7 @@ package struct HelloNotes: Equatable, Sendable {
   private static let run: UInt64 = 10
   private static let runEnd: UInt64 = 11
   private static let keys: UInt64 = 12
+  private static let divergence: UInt64 = 13
 
   /// What stands for the notes in the list of seekers: nothing where there is nothing to say.
   var ids: [NodeID] {
@@ -81,6 +82,7 @@ package struct HelloNotes: Equatable, Sendable {
     for first in stride(from: 0, to: offer.lineage.count, by: 2) {
       ids.append(Self.id(Self.lineage, generations[first] | generations[first + 1] << 32))
     }
+    if offer.seesDivergence { ids.append(Self.id(Self.divergence, 1)) }
     if let keys: UInt64 = offer.keys { ids.append(Self.id(Self.keys, keys)) }
     return offer.unverifiedTime == 0 ? ids : ids + [Self.id(Self.unverifiedTime, offer.unverifiedTime)]
   }
@@ -119,6 +121,7 @@ package struct HelloNotes: Equatable, Sendable {
     case HelloNotes.lineage:
       offer?.lineage += [UInt32(truncatingIfNeeded: id.low), UInt32(id.low >> 32)].filter { $0 != .max }
     case HelloNotes.unverifiedTime: offer?.unverifiedTime = id.low
+    case HelloNotes.divergence: offer?.seesDivergence = id.low & 1 != 0
     case HelloNotes.keys: offer?.keys = id.low
     case HelloNotes.run:
       history.append(DataHistory.Run(generation: UInt32(truncatingIfNeeded: id.low), id: UInt32(id.low >> 32)))

@@ -66,6 +66,8 @@ package struct SnapshotOffer: Equatable, Sendable {
   package var isChosen: Bool = false
   /// Several directories could resume their cluster, but wait because a running one lacks their data.
   package var isDisplaced: Bool = false
+  /// The starting nodes have several histories. Only the node with the newest data may be able to tell.
+  package var seesDivergence: Bool = false
   /// About how many keys its journal has; nil if that is unknown.
   package var keys: UInt64?
 

@@ -99,7 +99,8 @@ package struct StartSurvey: Sendable {
     } else if heard.count < ClusterLimits.seekers {
       heard.append(latest)
     }
-    if offer.isForced { wasForced = true }
+    // An operator who did not know of the other history has not chosen between them.
+    if offer.isForced, offer.isChosen || !seesDivergence { wasForced = true }
     note(ranksOf: offer, address)
   }
 
@@ -158,7 +159,8 @@ package struct StartSurvey: Sendable {
   package var isForced: Bool { wasForced && own?.isScanningJournal != true }
 
   /// Whether the present nodes have several histories, so that an operator has to choose one.
-  package var hasSeveralHistories: Bool { if case .otherData = lineageObstacle { true } else { false } }
+  package var hasSeveralHistories: Bool { seesDivergence || heard.contains(where: \.offer.seesDivergence) }
+  private var seesDivergence: Bool { if case .otherData = lineageObstacle { true } else { false } }
 
   /// What the present nodes have saved. The address of this node is nil.
   package var savedData: [(address: PeerAddress?, offer: SnapshotOffer)] {
@@ -177,7 +179,7 @@ package struct StartSurvey: Sendable {
     offer.isWaiting = ownObstacle(now) != nil
     if let chosen { (offer.newest, offer.isChosen) = (chosen, true) }
     offer.isOutdated = own.known.generation > own.file.generation
-    offer.isDisplaced = isDisplaced
+    (offer.isDisplaced, offer.seesDivergence) = (isDisplaced, seesDivergence)
     return offer
   }
 
