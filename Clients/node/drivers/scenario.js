@@ -62,9 +62,10 @@ const operations = {
 
 function describe(error) {
   if (error instanceof kvd.PartialError) return describe([...error.errors.values()][0]);
-  if (error instanceof kvd.RefusedError) return { error: "refused", status: error.status, message: error.message };
-  if (error instanceof kvd.UnavailableError) return { error: "unavailable", message: error.message };
-  if (error instanceof kvd.UnknownOutcomeError) return { error: "unknown", message: error.message };
+  const { code, message, status } = error;
+  if (error instanceof kvd.RefusedError) return { error: "refused", status, code, message };
+  if (error instanceof kvd.UnavailableError) return { error: "unavailable", code, message };
+  if (error instanceof kvd.UnknownOutcomeError) return { error: "unknown", code, message };
   throw error;
 }
 

@@ -1,11 +1,12 @@
 import { decode } from "./codecs";
-import { KVError } from "./errors";
+import { DecodeError, KVError } from "./errors";
 import type { KVMap } from "./map";
 import {
-  checkOptions, Code, encodeCondition, encodeInteger, Operation, parseRevision, sizeBound, WRITE_OPTIONS, Writer,
+  checkOptions, Code, encodeCondition, encodeInteger, Operation, parseRevision, WRITE_OPTIONS,
 } from "./operation";
 import type { Condition, IncrementOptions, Revision, WriteOptions } from "./options";
 import { found } from "./polling";
+import { sizeBound, Writer } from "./writer";
 
 /** A step of an atomic batch. */
 export type BatchStep<T> = { key: string; if?: Condition } & (
@@ -17,7 +18,7 @@ export type BatchStep<T> = { key: string; if?: Condition } & (
 export interface BatchResult<T> {
   /** Undefined if the key did not exist. */
   revision: Revision | undefined;
-  /** The value that a `get` found. */
+  /** The value that a `get` found. If it cannot be decoded, the batch succeeds and this property throws. */
   value?: T;
   /** The result of an `increment`, in the type of its `by`. */
   sum?: number | bigint;
@@ -70,7 +71,7 @@ export async function executeBatch<T>(
   checkOptions(options, WRITE_OPTIONS);
   if (given.length === 0) return [];
   // The caller may change its steps before the reply arrives.
-  const steps = given.map((step) => ({ ...step }));
+  const steps = given.map((step) => map.withCondition(step.key, { ...step }));
   const operations = steps.map((step) => toOperation(map, step));
   if (operations.some(({ key }) => Buffer.byteLength(key) > 0xffff)) throw new RangeError("A key is too long.");
   const writer = new Writer(Buffer.allocUnsafe(operations.reduce((size, operation) => size + sizeBound(operation), 0)));
@@ -83,13 +84,23 @@ export async function executeBatch<T>(
   );
   return results.map(({ etag: revision, value, base64 }, index) => {
     const step = steps[index];
-    if (revision && step.op !== "get") {
-      const position = parseRevision(revision);
-      map.dispatcher.written.learnMode(map.id, step.key, position.partition);
-      map.dispatcher.written.note(map.id, position, "");
-    }
+    if (revision && step.op !== "get") map.dispatcher.noteWrite(map.id, step.key, parseRevision(revision));
     if (value === undefined) return { revision };
-    if (step.op === "increment") return { revision, sum: sumOf(value, step.by ?? 1) };
-    return { revision, value: decode(map.codec, step.key, Buffer.from(value, base64 ? "base64" : "utf8")) };
+    if (step.op === "increment") return withField({ revision }, "sum", () => sumOf(value, step.by ?? 1));
+    const data = Buffer.from(value, base64 ? "base64" : "utf8");
+    return withField({ revision }, "value", () => decode(map.codec, step.key, data), data);
   });
+}
+
+/** The batch is applied, so a failure of `compute` is only thrown when the field is read. */
+function withField<T>(result: BatchResult<T>, name: string, compute: () => unknown, data?: Buffer): BatchResult<T> {
+  try {
+    return Object.assign(result, { [name]: compute() });
+  } catch (error) {
+    const failure = error instanceof DecodeError ? error.afterWrite(data!) : error;
+    const get = (): never => {
+      throw failure;
+    };
+    return Object.defineProperty(result, name, { get });
+  }
 }

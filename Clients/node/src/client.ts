@@ -1,19 +1,41 @@
 import { EventEmitter } from "node:events";
 import { ConnectionOptions, createSecureContext } from "node:tls";
-import { Codec, json } from "./codecs";
+import { parseAddress } from "./address";
+import { beaconSettings, hashName } from "./beacons";
+import { Bytes, Codec, json, text } from "./codecs";
 import { checkTimeout, Dispatcher } from "./dispatcher";
 import { RefusedError } from "./errors";
 import { KVLog } from "./log";
 import { KVMap } from "./map";
-import { Nodes, parseAddress } from "./nodes";
-import { checkName, Code, encodeRange, Operation } from "./operation";
+import type { CallEvent, ClientMetrics } from "./metrics";
+import { Nodes } from "./nodes";
+import { CALL_OPTIONS, checkName, checkOptions, checkText, Code, Operation } from "./operation";
 import type { CallOptions } from "./options";
-import { body, pause, poll } from "./polling";
-import { readU64 } from "./reply";
+import { body, isolated, pause, poll } from "./polling";
+import { RESTORE_MAP, restoreIfNew } from "./restore";
+
+declare global {
+  interface SymbolConstructor {
+    readonly asyncDispose: unique symbol;
+    readonly dispose: unique symbol;
+  }
+}
 
 export interface ClientOptions {
-  /** The `--peer` ports of some nodes, or of a TCP load balancer, as `HOST` or `HOST:PORT`. Default: `localhost`. */
+  /**
+   * The `--peer` ports of some nodes or of a TCP load balancer, as `HOST` or `HOST:PORT`; or HTTP ports or proxies, as
+   * `http(s)://HOST[:PORT][/PREFIX]`. By default the client tries `localhost`, and then the local networks.
+   */
   nodes?: string | readonly string[];
+  /** The name that the cluster must have. On the local networks, the client looks for `kvd` by default. */
+  cluster?: string;
+  /** As `--discovery-port` and `--multicast-group` of the nodes. */
+  discoveryPort?: number;
+  multicastGroup?: string;
+  /** With `false`, writes have no idempotency key. One that may have been applied fails instead of being retried. */
+  idempotent?: boolean;
+  /** Gets each finished call, for metrics. */
+  onCall?: (call: CallEvent) => void;
   /** The default timeout of calls, including retries: 10,000 ms unless set. */
   timeout?: number;
   token?: string;
@@ -27,7 +49,7 @@ export interface ClientOptions {
   verifyReplies?: boolean;
 }
 
-/** The events of a client. There is no `error` event: errors reject calls. */
+/** The events of a client's main connection. There is no `error` event: errors reject calls. */
 export interface ClientEvents {
   connect: (address: string) => void;
   disconnect: (address: string, reason: string) => void;
@@ -37,7 +59,10 @@ export interface ClientEvents {
 
 /** Milliseconds for which the client waits for a change of the members. It also keeps an idle connection open. */
 const RING_POLL = 20_000;
-const OPTIONS = ["nodes", "timeout", "token", "tls", "discovery", "followsNewCluster", "verifyReplies"];
+const OPTIONS = [
+  "nodes", "timeout", "token", "tls", "discovery", "followsNewCluster", "verifyReplies", "cluster", "discoveryPort",
+  "multicastGroup", "idempotent", "onCall",
+];
 
 export interface Client {
   on<E extends keyof ClientEvents>(event: E, listener: ClientEvents[E]): this;
@@ -51,19 +76,12 @@ export class Client extends EventEmitter {
   /** Connects in the background. Calls wait for the connection. */
   constructor(options: ClientOptions = {}) {
     super();
-    checkOptions(options);
-    const { nodes = "localhost", timeout = 10_000, token, tls } = options;
-    const { discovery = true, followsNewCluster = true, verifyReplies = false } = options;
-    const addresses = (typeof nodes === "string" ? nodes.split(",") : nodes).map(parseAddress);
-    if (addresses.length === 0) throw new TypeError("nodes must contain at least one address.");
-    if (token && !/^[!-~]{1,256}$/.test(token)) throw new TypeError("A token has up to 256 visible ASCII characters.");
-    const given = typeof tls === "object" ? tls : {};
-    const secure = tls ? { secureContext: createSecureContext(given), ...given } : undefined;
-    const settings = { token, tls: secure, verifyReplies, firstHost: addresses[0].host };
+    checkClientOptions(options);
     // Listeners run later, so that they can neither disturb the dispatcher nor interrupt a frame.
     const emit = (event: string, ...details: string[]): void => process.nextTick(() => this.emit(event, ...details));
-    const known = new Nodes(addresses, discovery, followsNewCluster);
-    this.dispatcher = new Dispatcher(known, settings, checkTimeout(timeout), emit);
+    this.dispatcher = createDispatcher(options, emit);
+    const { onCall } = options;
+    if (onCall) this.dispatcher.calls.onCall = (call) => process.nextTick(isolated, () => onCall(call));
     void this.followRing();
   }
 
@@ -71,19 +89,37 @@ export class Client extends EventEmitter {
     return this.dispatcher.isConnected;
   }
 
+  /** A snapshot of the client's counters. */
+  get metrics(): ClientMetrics {
+    return this.dispatcher.metrics;
+  }
+
   /** A map whose values are JSON, unless another codec is given. Maps need no setup. */
-  map<T = unknown>(name = "default", codec: Codec<T> = json): KVMap<T> {
+  map(name: string, codec: Bytes): KVMap<Buffer, Uint8Array>;
+  map<T = unknown>(name?: string, codec?: Codec<T>): KVMap<T>;
+  map<T>(name = "default", codec: Codec<T> = json): KVMap<T> {
     return new KVMap(this.dispatcher, checkName(name), codec);
   }
 
   /** An ordered log whose messages are JSON, unless another codec is given. */
-  log<T = unknown>(name: string, codec: Codec<T> = json): KVLog<T> {
+  log(name: string, codec: Bytes): KVLog<Buffer, Uint8Array>;
+  log<T = unknown>(name: string, codec?: Codec<T>): KVLog<T>;
+  log<T>(name: string, codec: Codec<T> = json): KVLog<T> {
     return new KVLog(this.dispatcher, checkName(name), codec);
   }
 
   /** Resolves when a node has responded. */
   async ping(options?: CallOptions): Promise<void> {
-    this.dispatcher.nodes.learn(await this.dispatcher.call(() => ring(0), body, options));
+    checkOptions(options, CALL_OPTIONS);
+    this.dispatcher.pool.learn(await this.dispatcher.call(ring, body, options));
+  }
+
+  /**
+   * Runs `fill` if nothing was ever written to the cluster, and returns whether this call has filled it. Other callers
+   * wait, and one of them starts over if `fill` fails. Its signal is aborted if another caller may have taken over.
+   */
+  restoreIfNew(fill: (signal: AbortSignal) => unknown): Promise<boolean> {
+    return restoreIfNew(this.map(RESTORE_MAP, text), fill);
   }
 
   /** Ends all loops, replicas and workers, waits for pending calls, and disconnects. */
@@ -91,14 +127,16 @@ export class Client extends EventEmitter {
     return this.dispatcher.close();
   }
 
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
   private async followRing(): Promise<void> {
     const options = { isBackground: true };
-    for (let version = 0; !this.dispatcher.isClosed; ) {
+    while (!this.dispatcher.isClosed) {
       try {
-        const page = await poll(this.dispatcher, ring(version).with({ wait: RING_POLL }), options);
-        if (page instanceof Error) continue;
-        version = readU64(page.data, 0);
-        this.dispatcher.nodes.learn(page.data);
+        const page = await poll(this.dispatcher, ring().with({ wait: RING_POLL }), options);
+        if (!(page instanceof Error)) this.dispatcher.pool.learn(page.data);
       } catch (error) {
         // Calls report a rejected token.
         if (!(error instanceof RefusedError)) throw error;
@@ -121,14 +159,36 @@ export async function connect(options?: ClientOptions): Promise<Client> {
 }
 
 /** Ignoring an option such as `host` or `ssl` would connect to localhost, or send the token in plain text. */
-function checkOptions(options: ClientOptions): void {
+function checkClientOptions(options: ClientOptions): void {
   if (typeof options !== "object" || Array.isArray(options)) {
     throw new TypeError('Pass the address as an option: { nodes: "HOST:PORT" }.');
   }
   const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
   if (unknown) throw new TypeError(`Unknown option "${unknown}". The options are ${OPTIONS.join(", ")}.`);
+  const { token, onCall } = options;
+  if (token && !/^[!-~]{1,256}$/.test(token)) throw new TypeError("A token has up to 256 visible ASCII characters.");
+  if (onCall !== undefined && typeof onCall !== "function") throw new TypeError("onCall must be a function.");
 }
 
-function ring(version: number): Operation {
-  return new Operation(Code.ring, "", "-").with({ range: encodeRange(version, 0) });
+function createDispatcher(options: ClientOptions, emit: Dispatcher["emit"]): Dispatcher {
+  const { nodes = "localhost", timeout = 10_000, token, cluster, discovery = true, idempotent = true } = options;
+  const { followsNewCluster = true, verifyReplies = false } = options;
+  const addresses = (typeof nodes === "string" ? nodes.split(",") : nodes).map(parseAddress);
+  if (addresses.length === 0) throw new TypeError("nodes must contain at least one address.");
+  const uses = (protocol: string): boolean => addresses.some(({ url }) => url?.protocol === protocol);
+  const isSecure = Boolean(options.tls) || uses("https:");
+  if (isSecure && uses("http:")) throw new TypeError("An http:// address cannot be combined with TLS. Use https://.");
+  const given = typeof options.tls === "object" ? options.tls : {};
+  const tls = isSecure ? { secureContext: createSecureContext(given), ...given } : undefined;
+  const nameHash = cluster === undefined ? undefined : (hashName(checkText(cluster, "cluster"))[0] | 1) >>> 0;
+  // Any host can send beacons, so a token only follows them on request.
+  const listens = options.nodes === undefined && discovery && (!token || cluster !== undefined);
+  const beacons = listens ? beaconSettings(cluster, options.discoveryPort, options.multicastGroup) : undefined;
+  const known = new Nodes(addresses, { usesLearned: discovery, followsNewCluster, nameHash });
+  const settings = { token, tls, verifyReplies, beacons, idempotent, firstHost: addresses[0].host };
+  return new Dispatcher(known, { ...settings, timeout: checkTimeout(timeout) }, emit);
+}
+
+function ring(): Operation {
+  return new Operation(Code.ring, "", "-");
 }

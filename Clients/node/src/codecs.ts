@@ -18,8 +18,13 @@ export const text: Codec<string> = {
   decode: (data) => utf8(data, 0, data.length),
 };
 
-/** Bytes, stored as they are. Reads return a `Buffer`. */
-export const bytes: Codec<Uint8Array> = {
+/** A codec that takes any bytes, and returns a `Buffer`. */
+export interface Bytes extends Codec<Uint8Array> {
+  decode(bytes: Buffer): Buffer;
+}
+
+/** Bytes, stored as they are. */
+export const bytes: Bytes = {
   encode(value) {
     if (!ArrayBuffer.isView(value)) throw new TypeError(`Expected a Buffer or Uint8Array, but got ${typeof value}.`);
     return Buffer.from(new Uint8Array(value.buffer, value.byteOffset, value.byteLength));

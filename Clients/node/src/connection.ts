@@ -1,10 +1,14 @@
 import { randomBytes } from "node:crypto";
 import * as net from "node:net";
 import * as tls from "node:tls";
+import type { Address } from "./address";
+import { Backlog } from "./backlog";
 import { describe, KVError, RefusedError, UnavailableError } from "./errors";
-import type { Address } from "./nodes";
-import { bytesOf, Code, headBound, Operation, padded, recordChecksum, sizeBound, viewOf, Writer } from "./operation";
+import { Health } from "./health";
+import { Code, Operation, Traffic } from "./operation";
 import { readU64, Reply } from "./reply";
+import { openSocket, SocketSettings, Upgrade } from "./socket";
+import { bytesOf, headBound, padded, recordChecksum, sizeBound, viewOf, Writer } from "./writer";
 import { digest, xxh3 } from "./xxh3";
 
 const enum Kind { hello = 1, welcome, request, reply, ack, ping, pong, close }
@@ -16,9 +20,9 @@ const MAGIC = "kvd1";
 const MIN_VERSION = 3;
 const SYNC_VERSION = 4;
 const DELETION_VERSION = 5;
-/** The first version with consumer groups and waiting writes. */
+/** The first version with consumer groups, waiting writes and error codes. */
 const QUEUE_VERSION = 5;
-const VERSION = QUEUE_VERSION;
+export const VERSION = QUEUE_VERSION;
 /** Pages of changes are the longest frames, at about 16 MiB. */
 const MAX_FRAME = 64 << 20;
 /** Large values are written in chunks of this size, so that their progress shows. */
@@ -40,12 +44,9 @@ export interface Welcome {
   nameHash: number;
 }
 
-export interface ConnectionSettings {
+export interface ConnectionSettings extends SocketSettings {
   verifyReplies: boolean;
   token?: string;
-  tls?: tls.ConnectionOptions;
-  /** The name against which learned nodes are verified, unless they advertise one. */
-  firstHost: string;
 }
 
 export interface ConnectionListener {
@@ -59,19 +60,20 @@ export interface ConnectionListener {
 
 /** One connection to a node: the handshake, frames in both directions, and the detection of silence. */
 export class Connection {
-  /** The operations without a reply, by their `Traffic`. */
-  readonly inFlight = [0, 0, 0];
+  readonly backlog = new Backlog();
+  readonly health = new Health();
   isOpen = false;
-  /** Whether the socket's buffer is full. */
-  isCongested = false;
+  isClosed = false;
   /** The id of the node. */
   node = "";
-  private isClosed = false;
+  version = 0;
+  /** Ticks since the last request. */
+  idleTicks = 0;
+  private upgrade: Upgrade | undefined;
   private readonly socket: net.Socket;
   private readonly id = randomBytes(16);
   private sendBinding = new Int32Array(2);
   private receiveBinding = new Int32Array(2);
-  private version = 0;
   private frameLimit = 0;
   private valueLimit = 0;
   private keyLimit = 0;
@@ -104,11 +106,7 @@ export class Connection {
     const buffer = Buffer.allocUnsafeSlow(64 << 10);
     const view = viewOf(buffer);
     const onread = { buffer, callback: (length: number) => this.onRead(buffer, view, length) };
-    // Before Node.js 22 the mark is 16 KiB, and each larger frame costs a `drain` event.
-    const highWaterMark = 64 << 10;
-    const options = { host: address.host, port: address.port, autoSelectFamily: true, onread, highWaterMark };
-    const name = address.node && net.isIP(address.host) ? settings.firstHost : address.host;
-    this.socket = settings.tls ? tls.connect({ ...identity(name, settings.tls), ...options }) : net.connect(options);
+    this.socket = openSocket(address, settings, onread);
     if (!net.isIP(address.host)) this.silentTicks = -LOOKUP_TICKS;
     this.socket
       .setNoDelay()
@@ -119,11 +117,15 @@ export class Connection {
       .on("error", (error) => this.onError(error))
       .on("end", () => this.close("The node closed the connection."))
       .on("close", () => this.close("The connection was closed."));
-    this.sendHello(settings.token ?? "");
+    this.upgrade = address.url && new Upgrade(address.url);
+    if (this.upgrade) this.write(this.upgrade.request(settings.token));
+    else this.sendHello();
   }
 
-  get isIdle(): boolean {
-    return this.requests.size === 0;
+  /** Whether operations are unanswered, even if their calls have ended. The poll of the ring does not count. */
+  get isBusy(): boolean {
+    const { inFlight, size } = this.backlog;
+    return inFlight[Traffic.ordinary] + inFlight[Traffic.poll] + inFlight[Traffic.send] + size > 0;
   }
 
   /** Returns an error if the node would not accept the operation. */
@@ -159,7 +161,7 @@ export class Connection {
     const size = sizeBound(operation);
     if (this.batchSize + size > this.frameLimit) this.flush();
     operation.isInFlight = true;
-    this.inFlight[operation.traffic]++;
+    this.backlog.inFlight[operation.traffic]++;
     if (HEAD + size > this.frameLimit) return this.sendAlone(operation);
     this.batch.push(operation);
     this.batchSize += size;
@@ -180,6 +182,9 @@ export class Connection {
 
   /** Counts ticks rather than time, so that a blocked event loop is not mistaken for a silent node. */
   tick(): void {
+    this.idleTicks = this.isBusy ? 0 : this.idleTicks + 1;
+    // An idle client sends no pings.
+    if (this.isOpen && !this.isBusy) return;
     const chunks = Math.min(Math.floor(this.bytesSinceRead / CHUNK), MAX_BUFFERED_CHUNKS);
     if (++this.silentTicks > SILENT_TICKS + chunks * this.ticksPerChunk) {
       this.close("The node does not respond.");
@@ -207,10 +212,11 @@ export class Connection {
       }
     }
     this.requests.clear();
-    this.listener.onClose(this, reason, unanswered, fatal);
+    this.listener.onClose(this, reason, unanswered.concat(this.backlog.takeAll()), fatal);
   }
 
-  private sendHello(token: string): void {
+  private sendHello(): void {
+    const { token } = this.settings;
     const hello = new Writer(Buffer.alloc(token ? padded(106 + token.length) : 104));
     hello.buffer.write(MAGIC, 24);
     hello.buffer.set([VERSION, 0, 1], 28);
@@ -238,6 +244,7 @@ export class Connection {
   }
 
   private register(operations: Operation[]): number {
+    this.idleTicks = 0;
     this.requests.set(++this.lastRequest, { operations, remaining: operations.length });
     return this.lastRequest;
   }
@@ -255,14 +262,16 @@ export class Connection {
 
   private write(bytes: Uint8Array): void {
     this.bytesSinceRead += bytes.length;
-    if (this.isCongested) this.unsent.push(bytes);
-    else this.isCongested = !this.socket.write(bytes);
+    if (this.backlog.isCongested) this.unsent.push(bytes);
+    else this.backlog.isCongested = !this.socket.write(bytes);
   }
 
   private onDrain(): void {
     this.silentTicks = 0;
-    this.isCongested = false;
-    while (this.unsent.length > 0 && !this.isCongested) this.isCongested = !this.socket.write(this.unsent.shift()!);
+    this.backlog.isCongested = false;
+    while (this.unsent.length > 0 && !this.backlog.isCongested) {
+      this.backlog.isCongested = !this.socket.write(this.unsent.shift()!);
+    }
     this.listener.onCapacity(this);
   }
 
@@ -278,7 +287,8 @@ export class Connection {
     this.silentTicks = this.bytesSinceRead = 0;
     try {
       for (let at = 0; at < length && !this.isClosed; ) {
-        if (this.partial) at = this.continueFrame(this.partial, buffer, at, length);
+        if (this.upgrade) at = this.continueUpgrade(this.upgrade, buffer.subarray(0, length));
+        else if (this.partial) at = this.continueFrame(this.partial, buffer, at, length);
         else at = this.beginFrame(buffer, view, at, length);
       }
     } catch (error) {
@@ -286,6 +296,14 @@ export class Connection {
     }
     this.listener.onCapacity(this);
     return true;
+  }
+
+  private continueUpgrade(upgrade: Upgrade, chunk: Buffer): number {
+    if (upgrade.read(chunk)) {
+      this.upgrade = undefined;
+      this.sendHello();
+    }
+    return chunk.length;
   }
 
   private beginFrame(buffer: Buffer, view: DataView, at: number, end: number): number {
@@ -318,7 +336,7 @@ export class Connection {
     const length = view.getUint32(at, true);
     if (length < HEAD || length > MAX_FRAME || view.getUint8(at + 4) > Kind.close) {
       if (this.isOpen) throw new Error("Received a malformed frame.");
-      throw new UnavailableError("This is not a kvd peer port. Use the port of --peer, which is 3100 by default.");
+      throw new UnavailableError("This is not a kvd peer port. Use that of --peer (3100), or an http:// address.");
     }
     if (available < length || !(view.getUint8(at + 5) & LONG_VALUE)) return length;
     this.verify(view, at);
@@ -355,7 +373,7 @@ export class Connection {
       request.operations[index] = undefined;
       if (--request.remaining === 0) this.requests.delete(id);
       operation.isInFlight = false;
-      this.inFlight[operation.traffic]--;
+      this.backlog.inFlight[operation.traffic]--;
       this.listener.onReply(this, operation, this.reply);
     }
   }
@@ -363,6 +381,7 @@ export class Connection {
   private onWelcome(welcome: Buffer): void {
     this.version = welcome.readUInt16LE(28);
     if (this.version < MIN_VERSION) throw new UnavailableError("This client requires kvd 0.3.0 or later.");
+    if (this.version === MIN_VERSION) this.backlog.limitForOldNode();
     const [cluster, node, session] = [welcome.subarray(32, 48), welcome.subarray(48, 64), welcome.subarray(80, 88)];
     this.sendBinding = binding([cluster, this.id, node, session]);
     this.receiveBinding = binding([cluster, node, this.id, session]);
@@ -380,14 +399,6 @@ export class Connection {
     const status = { 17: 401, 18: 400 }[close.readUInt16LE(24)];
     this.close(reason, status === undefined ? undefined : new RefusedError(status, reason), readU64(close, 16));
   }
-}
-
-/** Adds the name that the node's certificate must have, unless the options set one. */
-function identity(host: string, options: tls.ConnectionOptions): tls.ConnectionOptions {
-  const name = options.servername ?? host;
-  const check = options.checkServerIdentity ?? tls.checkServerIdentity;
-  const servername = net.isIP(name) ? undefined : name;
-  return { ...options, servername, checkServerIdentity: (_, certificate) => check(name, certificate) };
 }
 
 function verifyLongValue(buffer: Buffer, view: DataView, at: number, size: number): void {

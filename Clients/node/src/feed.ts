@@ -1,13 +1,15 @@
 // The protocol for reading the changes of a map: "Pages of changes" in Frames.md.
 
 import { performance } from "node:perf_hooks";
+import { leaseTime } from "./clock";
+import type { FeedPosition } from "./cursor";
 import { Dispatcher, POLL } from "./dispatcher";
 import { UnavailableError } from "./errors";
 import { checkText, Code, COMMITTED, encodeListing, Operation } from "./operation";
+import { PARTITIONS } from "./partitions";
 import { Page, pause, poll, sharedController } from "./polling";
 import { readRecords, StoredRecord } from "./reply";
 
-const PARTITIONS = 1024;
 /** The offset that stands for the end of a partition's log. */
 const END = 2 ** 48 - 1;
 const AS_OF = 0x4000;
@@ -23,6 +25,9 @@ interface Source {
   isPolled: boolean;
   /** When to ask for the offsets again. They must stay recent, because nodes soon forget deletions. */
   offsetsDue: number;
+  /** By `leaseTime`: when the wait of the last request ends, and when the source last had nothing more to report. */
+  waitEnd: number;
+  currentAt: number;
 }
 
 /** What a feed knows of each partition, and which sources to ask for more. It does no I/O. */
@@ -36,12 +41,25 @@ class FeedState {
   private cluster = "";
   private mode = 0;
 
-  constructor(private readonly map: string, private readonly prefix: string, fromNow: boolean) {
-    this.offsets = new Array<number>(PARTITIONS).fill(fromNow ? END : 0);
+  constructor(
+    private readonly map: string, private readonly prefix: string, private readonly wait: number,
+    start: FeedOptions["start"],
+  ) {
+    this.offsets = new Array<number>(PARTITIONS).fill(start === "now" ? END : 0);
+    if (typeof start !== "object") return;
+    [this.cluster, this.mode, this.offsets] = [start.cluster, start.mode, start.offsets.slice()];
   }
 
   get isSynced(): boolean {
     return this.isCovered && [...this.sources].every((source) => source.isSynced);
+  }
+
+  get currentAt(): number {
+    return Math.min(...[...this.sources].map((source) => source.currentAt));
+  }
+
+  get position(): FeedPosition {
+    return { cluster: this.cluster, mode: this.mode, offsets: this.offsets.slice() };
   }
 
   /** The requests to send now. */
@@ -49,7 +67,10 @@ class FeedState {
     // One request at a time looks for owners, since its reply shows which partitions remain.
     if (!this.isCovered && ![...this.sources].some((source) => source.isPolled && source.feed === 0)) {
       const partition = this.sourceOf.indexOf(undefined);
-      const source = { partition, feed: 0, next: BigInt(0), isSynced: false, isPolled: false, offsetsDue: 0 };
+      const source = {
+        partition, feed: 0, next: BigInt(0), isSynced: false, isPolled: false, offsetsDue: 0, waitEnd: 0,
+        currentAt: -Infinity,
+      };
       this.sources.add(source);
       this.sourceOf.forEach((known, index) => (this.sourceOf[index] = known ?? source));
       this.isCovered = true;
@@ -61,6 +82,8 @@ class FeedState {
     const wantsOffsets = source.isSynced && performance.now() >= source.offsetsDue;
     if (wantsOffsets || !source.isSynced) source.offsetsDue = performance.now() + POLL;
     source.isPolled = true;
+    const wait = wantsOffsets ? 0 : this.wait;
+    source.waitEnd = leaseTime() + wait;
     const head = Buffer.alloc(24);
     const places: Buffer[] = [];
     if (source.isSynced) {
@@ -77,7 +100,7 @@ class FeedState {
     }
     return new Operation(Code.readChanges, this.map, `/${this.prefix}`)
       .withBytes(Buffer.concat([head, ...places]))
-      .with({ listing: encodeListing(source.partition, 0, 1, 1), read: COMMITTED, wait: wantsOffsets ? 0 : POLL });
+      .with({ listing: encodeListing(source.partition, 0, 1, 1), read: COMMITTED, wait });
   }
 
   /** Returns the new records; "ownerless" to ask again in a moment; or "reset" if all that is known is void. */
@@ -114,7 +137,8 @@ class FeedState {
       }
     }
     [source.feed, source.next] = [feed, data.readBigUInt64LE(8)];
-    if (flags & 1) source.isSynced = true;
+    // The reply may have lain in a buffer while the process was paused.
+    if (flags & 1) [source.isSynced, source.currentAt] = [true, Math.min(leaseTime(), source.waitEnd)];
     if (wasSynced) return records;
     this.release(source, new Set(places.map(({ partition }) => partition)));
     return places.length === 0 ? "ownerless" : records;
@@ -143,12 +167,25 @@ function decodePlace(data: Buffer, at: number): { partition: number; offset: num
   return { partition: flags & 0x3fff, offset: data.readUIntLE(at, 6), flags };
 }
 
+export interface FeedPage {
+  records: StoredRecord[];
+  isSynced: boolean;
+  /** Up to when all changes are known, by `leaseTime`. */
+  currentAt: number;
+  /** With `wantsPositions`: the offsets before these records, and the position after them. */
+  before?: number[];
+  after?: FeedPosition;
+}
+
 /** New records, a reset that voids all earlier ones, or the reason for a delay. */
-export type FeedEvent = { records: StoredRecord[]; isSynced: boolean } | "reset" | UnavailableError;
+export type FeedEvent = FeedPage | "reset" | UnavailableError;
 
 export interface FeedOptions {
   prefix?: string;
-  from?: "now";
+  start?: "now" | FeedPosition;
+  /** Milliseconds that each poll waits for a change. */
+  wait?: number;
+  wantsPositions?: boolean;
   signal?: AbortSignal;
 }
 
@@ -159,9 +196,8 @@ export async function* readFeed(
   options: FeedOptions,
 ): AsyncGenerator<FeedEvent, void> {
   const prefix = checkText(options.prefix ?? "", "prefix");
-  if (options.from !== undefined && options.from !== "now") throw new TypeError('from must be "now" or undefined.');
-  for (let fromNow = options.from === "now"; ; fromNow = false) {
-    yield* readUntilReset(dispatcher, new FeedState(map, prefix, fromNow), options.signal);
+  for (let { start } = options; ; start = undefined) {
+    yield* readUntilReset(dispatcher, new FeedState(map, prefix, options.wait ?? POLL, start), options);
     if (dispatcher.isClosed) return;
     yield "reset";
   }
@@ -170,8 +206,9 @@ export async function* readFeed(
 async function* readUntilReset(
   dispatcher: Dispatcher,
   state: FeedState,
-  signal: AbortSignal | undefined,
+  { signal, wantsPositions }: FeedOptions,
 ): AsyncGenerator<FeedEvent, void> {
+  let after = wantsPositions ? state.position : undefined;
   const polls = sharedController();
   const abort = (): void => polls.abort();
   const results: [Source, Promise<Page | UnavailableError>][] = [];
@@ -199,7 +236,10 @@ async function* readUntilReset(
       }
       const records = state.accept(source, page);
       if (records === "reset") return;
-      yield { records: records === "ownerless" ? [] : records, isSynced: state.isSynced };
+      const before = after?.offsets;
+      after &&= state.position;
+      const { isSynced, currentAt } = state;
+      yield { records: records === "ownerless" ? [] : records, isSynced, currentAt, before, after };
       if (records === "ownerless") await pause(100, { signal });
     }
   } finally {

@@ -2,17 +2,18 @@ import { Codec, decode, json, text } from "./codecs";
 import { POLL } from "./dispatcher";
 import { DecodeError, describe, RefusedError } from "./errors";
 import type { KVMap } from "./map";
-import {
-  bytesOf, checkInteger, checkOptions, checkText, Code, EMPTY, encodeRange, headBound, Operation, WRITE_OPTIONS, Writer,
-} from "./operation";
-import type { WriteOptions } from "./options";
+import { checkInteger, checkOptions, Code, encodeRange, Operation } from "./operation";
 import { found, poll, sharedController } from "./polling";
 import { readRecords, Reply } from "./reply";
+import { ANY_TYPE, decodeMessage } from "./sending";
 import { onAbort } from "./signals";
+import { bytesOf, EMPTY, headBound, Writer } from "./writer";
 
 /** A request for a key. Its changes apply only if the handler returns, and the key has not changed meanwhile. */
 export interface Request<T, Body> {
   readonly key: string;
+  /** The type that the sender has given. */
+  readonly type: string;
   readonly body: Body;
   /** The key's value. Assign or modify it to change the key; undefined deletes the key. */
   value: T | undefined;
@@ -39,15 +40,6 @@ export interface HandleOptions {
   codec?: Codec<any>;
 }
 
-export interface SendOptions extends WriteOptions {
-  /** With `"ack"`, the call returns as soon as the key's owner has the request, which is lost if that node fails. */
-  answer?: "reply" | "ack";
-  /** The default is 30,000 ms. */
-  timeout?: number;
-  /** The codec of the request and the reply. The default is JSON. */
-  codec?: Codec<any>;
-}
-
 interface Job {
   ticket: Buffer;
   key: string;
@@ -60,16 +52,11 @@ interface Job {
 const STATUSES = [400, 401, 403, 404, 406, 409, 410, 412, 413, 415, 422, 428, 500, 501, 502];
 /** The status that gives a job back, for another worker. */
 const RETURNED = 0;
-const SEND_OPTIONS = [...WRITE_OPTIONS, "answer", "codec"];
 
 /** A value in a worker's result. Undefined is empty. */
 function content<T>(codec: Codec<T>, value: T | undefined): Operation {
   const holder = new Operation(Code.put, "", "-");
   return value === undefined ? holder.withBytes(EMPTY) : holder.withValue(codec, value);
-}
-
-function decodeMessage<T>(codec: Codec<T>, key: string, data: Buffer): T {
-  return data.length === 0 && codec === json ? (undefined as T) : decode(codec, key, data);
 }
 
 function encodeResult(status: number, reply: Operation, change?: Operation | "delete"): Buffer {
@@ -122,9 +109,11 @@ async function finish<T>(map: KVMap<T>, { ticket }: Job, result: Buffer): Promis
 async function serve<T>(
   map: KVMap<T>,
   type: string,
-  { concurrency = 8, signal }: HandleOptions,
+  options: HandleOptions,
   execute: (job: Job) => Promise<Buffer>,
 ): Promise<void> {
+  checkOptions(options, ["concurrency", "signal", "codec"], ["timeout"]);
+  const { concurrency = 8, signal } = options;
   checkInteger(concurrency, "concurrency", 1, 1024);
   const controller = sharedController();
   const stop = (): void => controller.abort();
@@ -132,10 +121,6 @@ async function serve<T>(
     const job = reply.status === 200 && parseJob(reply.copy());
     if (job) void finish(map, job, encodeResult(RETURNED, content(text, "")));
   };
-  // A node that is cut off has no jobs. The reply to a read says so, and makes the client move to another node.
-  const ignore = (): void => undefined;
-  const probe = (): Promise<void> =>
-    map.dispatcher.call(() => new Operation(Code.get, map.id, type), ignore, controller).catch(ignore);
   const work = async (): Promise<void> => {
     try {
       while (!map.dispatcher.isClosed) {
@@ -143,7 +128,6 @@ async function serve<T>(
         const page = await poll(map.dispatcher, operation, { signal: controller.signal, onLateReply });
         const job = page instanceof Error ? undefined : parseJob(page.data);
         if (job) await finish(map, job, await execute(job).catch(encodeFailure));
-        else await probe();
       }
     } catch (error) {
       if (controller.signal.aborted) return;
@@ -161,16 +145,21 @@ async function serve<T>(
 /** @internal */
 export function serveRequests<T, Body>(
   map: KVMap<T>,
-  type: string,
+  type: string | undefined,
   handler: Handler<T, Body>,
   options: HandleOptions,
 ): Promise<void> {
   const { codec = json } = options;
-  return serve(map, type, options, async ({ key, body, value: stored }) => {
+  return serve(map, type ?? ANY_TYPE, options, async ({ key, body, value: stored }) => {
+    const typeEnd = type === undefined ? body.indexOf("\n") : -1;
+    if (type === undefined && typeEnd < 0) throw new RefusedError(400, "The first line of the body must be the type.");
     const value = stored && decode(map.codec, key, stored);
     // Comparing encodings also finds changes that were made in place.
     const before = Buffer.from(bytesOf(content(map.codec, value)));
-    const request: Request<T, Body> = { key, body: decodeMessage(codec, key, body), value };
+    const request: Request<T, Body> = {
+      key, type: type ?? body.toString("utf8", 0, typeEnd), value,
+      body: decodeMessage(codec, key, body.subarray(typeEnd + 1)),
+    };
     const reply = content(codec, await handler(request));
     if (request.value === undefined) return encodeResult(200, reply, stored && "delete");
     const after = content(map.codec, request.value).withOptions({ ttl: request.ttl });
@@ -195,28 +184,4 @@ export function serveChecks<T>(
     await validate({ key, value, previous: stored && decode(map.codec, key, stored) });
     return encodeResult(200, content(text, undefined));
   });
-}
-
-/** @internal */
-export function send<T, Result>(
-  map: KVMap<T>,
-  key: string,
-  type: string,
-  body: unknown,
-  options: SendOptions,
-): Promise<Result> {
-  const { answer, codec = json, concern, signal, timeout = 30_000 } = options;
-  const make = (): Operation => {
-    checkOptions(options, SEND_OPTIONS);
-    if (checkText(type, "type") === "") throw new TypeError("The type must not be empty.");
-    const operation = new Operation(Code.send, map.id, key).withPointer(type).withOptions({ concern });
-    if (answer === "ack") operation.with({ range: encodeRange(0, 1) });
-    if (body === undefined) return operation.withBytes(EMPTY);
-    // Labelled as JSON, the string "1" would reach a worker that uses HTTP in the same form as the text 1.
-    const isString = codec === json && typeof body === "string";
-    return isString ? operation.withValue(text, json.encode(body) as string) : operation.withValue(codec, body);
-  };
-  const toResult = (reply: Reply): Result =>
-    answer === "ack" ? (undefined as Result) : decodeMessage(codec, key, found(reply).copy());
-  return map.dispatcher.call(make, toResult, { signal, timeout });
 }

@@ -1,9 +1,13 @@
 import { DecodeError, RefusedError } from "./errors";
 import type { KVMap } from "./map";
-import { checkInteger, checkText, Code, EMPTY, encodeInteger, encodeListing, Operation } from "./operation";
+import {
+  checkInteger, checkOptions, checkText, Code, encodeInteger, encodeListing, Operation, READ_OPTIONS,
+} from "./operation";
 import type { IterationOptions, ReadOptions, Revision } from "./options";
+import { PARTITIONS } from "./partitions";
 import { body, decodeOrSkip, SKIPPED } from "./polling";
 import { readRecords, readU64, StoredRecord } from "./reply";
+import { EMPTY } from "./writer";
 
 /** A position in a listing: a key, or a number and a key if the order is by value. The key need not exist. */
 export type Bound = string | { value: number | bigint; key: string };
@@ -33,7 +37,7 @@ export interface Item<T> {
 }
 
 const PAGE = 1000;
-const PARTITIONS = 1024;
+const RANGE_OPTIONS = ["prefix", "order", "reverse", "after", "before", ...READ_OPTIONS];
 const ORDERS = [undefined, "key", "value"];
 
 const enum Flag { reverse = 1, values = 2, after = 4, before = 8, whole = 16, count = 32, allowsHashOrder = 64 }
@@ -114,7 +118,8 @@ function request<T>(map: KVMap<T>, options: RangeOptions, query: Query, limit: n
   const make = (): Operation =>
     new Operation(Code.list, map.id, key).withBytes(encodeTerms(query)).with({ listing }).withOptions(options);
   return map.dispatcher.call(make, body, options).catch((error) => {
-    if (!(error instanceof RefusedError && error.message.startsWith("Malformed request for a listing"))) throw error;
+    const isNew = options.after || options.before || options.read || query.flags & Flag.count;
+    if (!(isNew && error instanceof RefusedError && error.status === 400)) throw error;
     throw new RefusedError(400, `${error.message} Bounds, counts and read levels require kvd 0.5.0 on all nodes.`);
   });
 }
@@ -127,6 +132,7 @@ function parsePage(page: Buffer): Page {
 
 /** @internal */
 export async function countKeys<T>(map: KVMap<T>, options: RangeOptions): Promise<number> {
+  checkOptions(options, RANGE_OPTIONS);
   return readU64(await request(map, options, parseQuery(options, Flag.whole | Flag.count), 1), 16);
 }
 
@@ -136,6 +142,7 @@ export async function* listRecords<T>(
   options: ListOptions,
   withValues: boolean,
 ): AsyncGenerator<StoredRecord[], void> {
+  checkOptions(options, [...RANGE_OPTIONS, "limit", "onInvalid"]);
   const query = parseQuery(options, withValues || options.order === "value" ? Flag.values : 0);
   let remaining = checkInteger(options.limit ?? Number.MAX_SAFE_INTEGER, "limit", 0, Number.MAX_SAFE_INTEGER);
   if (remaining === 0) return;
@@ -228,7 +235,8 @@ export async function* listItems<T>(map: KVMap<T>, options: ListOptions): AsyncG
         continue;
       }
       // Pages omit large values. The key may be gone by now.
-      const entry = await map.entry(key, options).catch((error) => {
+      const { read, timeout, signal } = options;
+      const entry = await map.entry(key, { read, timeout, signal }).catch((error) => {
         if (!(error instanceof DecodeError && options.onInvalid)) throw error;
         options.onInvalid(error);
       });

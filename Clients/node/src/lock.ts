@@ -1,13 +1,15 @@
 import { randomUUID } from "node:crypto";
 import { performance } from "node:perf_hooks";
+import { leaseTime } from "./clock";
 import { checkTimeout } from "./dispatcher";
 import { ConditionFailedError, falseIfConflict, KVError, RefusedError, UnknownOutcomeError } from "./errors";
+import { nextSequence } from "./idempotency";
 import type { KVMap } from "./map";
 import {
-  CALL_OPTIONS, checkInteger, checkOptions, checkText, Code, encodeRange, nextSequence, Operation, parseRevision,
+  CALL_OPTIONS, checkInteger, checkOptions, checkText, Code, encodeRange, Operation, parseRevision,
 } from "./operation";
 import type { CallOptions, Revision } from "./options";
-import { endOfWait, found, pause } from "./polling";
+import { endOfWait, found } from "./polling";
 import type { Reply } from "./reply";
 import { clearTimeout, setTimeout } from "./timers";
 
@@ -24,58 +26,108 @@ export interface LockOptions extends CallOptions {
 const RECHECK = 1000;
 /** Milliseconds that one request waits. The next one joins the end of the line. */
 const MAX_WAIT = 300_000;
+/** Milliseconds between two looks at the clock. Timers do not count the time for which a machine is suspended. */
+const CLOCK_CHECK = 500;
 
 /** A lock that is renewed in the background. A paused holder can lose it, so pass `token` to the protected resource. */
 export class Lock {
   /** The fencing token, which is greater for each later holder. */
   readonly token: bigint;
-  /** Aborted when the lock is lost or released. */
-  readonly signal: AbortSignal;
   private readonly controller = new AbortController();
-  private expiry: NodeJS.Timeout | undefined;
+  private timer: NodeJS.Timeout | undefined;
+  private isRenewing = false;
+  private wasReleased = false;
+  private renewalDue: number;
+  /** The cluster that last confirmed the lock. A new one may have lost it. */
+  private cluster: string;
 
-  /** @internal */
+  /** @internal @param since When the request that last set the time to live was started, by `leaseTime`. */
   constructor(
     private readonly map: KVMap<string>,
     readonly key: string,
     readonly revision: Revision,
     private readonly ttl: number,
-    since: number,
+    private since: number,
   ) {
     const { epoch, offset } = parseRevision(revision);
     this.token = (BigInt(epoch) << BigInt(48)) | BigInt(offset);
-    this.signal = this.controller.signal;
-    void this.renew(since);
+    this.cluster = map.dispatcher.nodes.cluster;
+    this.renewalDue = since + ttl / 3;
+    this.check();
+  }
+
+  /** Aborted when the lock is lost or released. */
+  get signal(): AbortSignal {
+    if (leaseTime() >= this.since + this.ttl) this.end("The lock expired before it could be renewed.");
+    return this.controller.signal;
+  }
+
+  /** False once the lock is lost or released, or no renewal has succeeded for its time to live. */
+  get isHeld(): boolean {
+    return !this.signal.aborted && this.cluster === this.map.dispatcher.nodes.cluster;
+  }
+
+  /** @internal Whether the lock ended before it was released. */
+  get isLost(): boolean {
+    return this.signal.aborted && !this.wasReleased;
   }
 
   /** Releases the lock, and returns whether it was still held. */
   async release(options?: CallOptions): Promise<boolean> {
+    this.wasReleased ||= !this.signal.aborted;
     this.end("The lock was released.");
     return this.map.delete(this.key, { ...options, if: this.revision }).catch(falseIfConflict);
   }
 
-  private end(reason: string): void {
-    clearTimeout(this.expiry);
-    this.controller.abort(new KVError(reason));
+  /** Releases the lock. If that fails, the lock expires, which is no reason to fail the work that it has protected. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release().catch(() => undefined);
   }
 
-  /** @param since When the request that last set the time to live was started. */
-  private async renew(since: number): Promise<void> {
-    const { map, key, ttl, signal } = this;
-    while (!signal.aborted) {
-      clearTimeout(this.expiry);
-      const remaining = Math.max(0, since + ttl - performance.now());
-      this.expiry = setTimeout(() => this.end("The lock expired before it could be renewed."), remaining).unref();
-      await pause(remaining / 3, { signal, isBackground: true });
-      const start = performance.now();
-      try {
-        if (await map.touch(key, ttl, { if: this.revision, signal }).catch(falseIfConflict)) since = start;
-        else this.end("The lock was lost.");
-      } catch {
-        // Try again until the lock expires.
-        if (start >= since + ttl) this.end("The lock expired before it could be renewed.");
-      }
+  private end(reason: string): void {
+    if (this.controller.signal.aborted) return;
+    clearTimeout(this.timer);
+    this.controller.abort(new KVError(reason, { code: "lock-lost" }));
+  }
+
+  private readonly check = (): void => {
+    clearTimeout(this.timer);
+    if (this.signal.aborted) return;
+    const now = leaseTime();
+    if (!this.isRenewing && now >= this.renewalDue) void this.renew(now);
+    else if (!this.isHeld) this.renewalDue = Math.min(this.renewalDue, now + CLOCK_CHECK);
+    const due = this.isRenewing ? this.since + this.ttl : this.renewalDue;
+    this.timer = setTimeout(this.check, Math.min(Math.ceil(due - now), CLOCK_CHECK)).unref();
+  };
+
+  private async renew(start: number): Promise<void> {
+    const { map, key, ttl, controller: { signal } } = this;
+    this.isRenewing = true;
+    try {
+      const isKept = await map.touch(key, ttl, { if: this.revision, signal }).catch(falseIfConflict);
+      if (isKept) [this.since, this.cluster] = [start, map.dispatcher.nodes.cluster];
+      else this.end("The lock was lost.");
+    } catch {
+      // Try again until the lock expires.
     }
+    this.isRenewing = false;
+    const now = leaseTime();
+    this.renewalDue = now + Math.max(1, (this.since + ttl - now) / 3);
+    this.check();
+  }
+}
+
+/** @internal */
+export async function withLock<Result>(
+  acquiring: Promise<Lock>, action: (lock: Lock) => Result | Promise<Result>,
+): Promise<Result> {
+  const lock = await acquiring;
+  try {
+    const result = await action(lock);
+    if (lock.isLost) throw lock.signal.reason;
+    return result;
+  } finally {
+    await lock[Symbol.asyncDispose]();
   }
 }
 
@@ -118,6 +170,7 @@ async function waitInLine(
 
 /** @internal */
 export async function readHolder(map: KVMap<string>, key: string, options?: CallOptions): Promise<string | undefined> {
+  checkOptions(options, CALL_OPTIONS);
   const value = await map.get(key, { ...options, read: "linearizable" });
   // Other clients may store the name as plain text.
   try {
@@ -136,17 +189,18 @@ export async function acquire(map: KVMap<string>, key: string, options: LockOpti
   // The quotes make the value readable in a JSON map, too.
   const value = JSON.stringify(checkText(holder, "holder"));
   for (;;) {
-    let since = performance.now();
-    const sequence = nextSequence();
+    let since = leaseTime();
+    // A cancelled wait is settled with its key.
+    const sequence = wait > 0 ? nextSequence() : 0;
     const make = (): Operation =>
       new Operation(Code.put, map.id, key).withValue(map.codec, value).withOptions({ if: "absent", ttl })
         .withSequence(sequence);
     const waited = wait > 0 ? await waitInLine(map, key, make, deadline, { signal, timeout }) : undefined;
     const revision = waited ?? (await create(map, key, make, { signal, timeout }));
     if (revision) {
-      if (performance.now() - since < ttl / 2) return new Lock(map, key, revision, ttl, since);
+      if (leaseTime() - since < ttl / 2) return new Lock(map, key, revision, ttl, since);
       // The wait may have used up much of the time to live.
-      since = performance.now();
+      since = leaseTime();
       try {
         const isHeld = await map.touch(key, ttl, { if: revision, signal, timeout }).catch(falseIfConflict);
         if (isHeld) return new Lock(map, key, revision, ttl, since);

@@ -1,21 +1,27 @@
+import { append } from "./append";
 import { BatchResult, BatchStep, executeBatch, incrementOperation, sumOf } from "./batch";
-import { bytes, Codec, decode, json, text } from "./codecs";
+import type { Decoder, Results } from "./calls";
+import { Codec, decode, json, text } from "./codecs";
 import { ComputeOptions, getOrCompute, LOCK_SUFFIX } from "./compute";
 import { deleteKeys } from "./deletion";
-import type { Decoder, Dispatcher, Results } from "./dispatcher";
-import { PartialError } from "./errors";
-import { CheckedWrite, HandleOptions, Handler, send, SendOptions, serveChecks, serveRequests } from "./handlers";
+import type { Dispatcher } from "./dispatcher";
+import { PartialError, RefusedError, withCallerStack } from "./errors";
+import { CheckedWrite, HandleOptions, Handler, serveChecks, serveRequests } from "./handlers";
 import { countKeys, Item, listItems, listRecords, ListOptions, RangeOptions } from "./listing";
-import { acquire, Lock, LockOptions, readHolder } from "./lock";
-import { CALL_OPTIONS, checkInteger, checkOptions, checkText, Code, EMPTY, encodeBounds, Operation } from "./operation";
+import { acquire, Lock, LockOptions, readHolder, withLock } from "./lock";
+import {
+  CALL_OPTIONS, checkInteger, checkOptions, checkReadLevel, checkText, Code, INCREMENT_OPTIONS, Operation, READ_OPTIONS,
+} from "./operation";
 import type {
   CallOptions, ConditionalOptions, IncrementOptions, ReadLevel, ReadOptions, Revision, SetOptions, WriteOptions,
 } from "./options";
 import { found } from "./polling";
 import { Replica, ReplicaOptions } from "./replica";
 import { parseDuration, Reply } from "./reply";
+import { send, SendOptions } from "./sending";
 import { interruptible } from "./signals";
-import { Change, changes, ChangeOptions } from "./watch";
+import { changes, ChangeOptions, WatchedChange } from "./watch";
+import { EMPTY } from "./writer";
 
 /** A value with its metadata. */
 export interface Entry<T> {
@@ -58,14 +64,16 @@ export interface MapSettings {
   cacheControl?: string;
 }
 
-const RETURN_VALUE = encodeBounds(2);
+const GET_OPTIONS = [...READ_OPTIONS, "touch"];
+/** Reads ignore these, so that one object can serve reads and writes. */
+const SHARED_OPTIONS = INCREMENT_OPTIONS.filter((name) => name !== "at");
 
 const revisionOf = (reply: Reply): Revision => found(reply).revision;
 const existed = (reply: Reply): boolean => reply.status !== 404;
 const ignore = (reply: Reply): void => void found(reply);
 
-/** A namespace of keys whose values have one type. */
-export class KVMap<T> {
+/** A namespace of keys whose values have the type `T`. Writes also accept `Input`. */
+export class KVMap<T, Input = never> {
   /** @internal The name in frames. */
   readonly id: string;
 
@@ -76,47 +84,59 @@ export class KVMap<T> {
 
   /** Returns the value, or undefined if the key does not exist. */
   get(key: string, options?: GetOptions): Promise<T | undefined> {
-    return this.dispatcher.call(() => this.read(key, options), this.toValue, options);
+    return this.readOne(key, this.toValue, options);
   }
 
   /** Like `get`, but with the revision and the expiry. */
   entry(key: string, options?: GetOptions): Promise<Entry<T> | undefined> {
     const toEntry: Decoder<Entry<T> | undefined> = (reply, operation) => {
-      if (reply.status === 404) return undefined;
+      if (reply.status === 404) return void this.dispatcher.misses.note(this.id, key);
       const expires = reply.expiry === 0 ? undefined : new Date(reply.expiry);
       return { value: this.toValue(reply, operation) as T, revision: reply.revision, expires };
     };
-    return this.dispatcher.call(() => this.read(key, options), toEntry, options);
+    return this.readOne(key, toEntry, options);
   }
 
   /** Stores a value, and returns its revision. */
-  set(key: string, value: T, options?: SetOptions): Promise<Revision> {
-    const make = (): Operation => this.operation(Code.put, key).withValue(this.codec, value).withOptions(options);
-    return this.dispatcher.call(make, revisionOf, options);
+  set(key: string, value: T | Input, options?: SetOptions): Promise<Revision> {
+    return this.dispatcher.call(() => this.put(key, value, options), revisionOf, options);
+  }
+
+  /** Stores a value, and returns the previous one, of up to 1 MiB. */
+  exchange(key: string, value: T | Input, options?: SetOptions): Promise<T | undefined> {
+    return this.dispatcher.call(() => this.put(key, value, options).returningValue(), this.toPrevious, options);
   }
 
   /** Deletes a key, and returns whether it existed. */
   delete(key: string, options?: ConditionalOptions): Promise<boolean> {
-    return this.dispatcher.call(() => this.operation(Code.delete, key).withOptions(options), existed, options);
+    return this.dispatcher.call(() => this.write(this.operation(Code.delete, key), options), existed, options);
+  }
+
+  /** Deletes a key, and returns its value, of up to 1 MiB. Only one caller gets it. */
+  take(key: string, options?: ConditionalOptions): Promise<T | undefined> {
+    const make = (): Operation => this.write(this.operation(Code.delete, key), options).returningValue();
+    return this.dispatcher.call(make, this.toPrevious, options);
   }
 
   /** Sets a new time to live in milliseconds, and returns whether the key exists. The revision does not change. */
   touch(key: string, ttl: number, options?: ConditionalOptions): Promise<boolean> {
-    return this.dispatcher.call(() => this.touchOperation(key, ttl, options), existed, options);
+    const make = (): Operation => this.touchOperation(key, ttl, this.withCondition(key, options));
+    return this.dispatcher.call(make, existed, options);
   }
 
   /** Returns the values in the order of the keys. They are not read atomically. */
   async getMany(keys: Iterable<string>, options?: ReadOptions): Promise<(T | undefined)[]> {
+    checkOptions(options, GET_OPTIONS, SHARED_OPTIONS);
     const operations = listOf(keys).map((key) => this.read(key, options));
     const decoder = (this.codec as Codec<unknown>) === text ? this.toText : this.toValue;
     const { values, errors } = await this.dispatcher.callAll(operations, decoder, options);
-    if (errors) throw errors.values().next().value;
+    if (errors) throw withCallerStack(errors.values().next().value);
     return values;
   }
 
   /** Stores several values, not atomically. If some keys fail, it throws a `PartialError`. */
   async setMany(
-    entries: Iterable<readonly [string, T]> | Readonly<Record<string, T>>,
+    entries: Iterable<readonly [string, T | Input]> | Readonly<Record<string, T | Input>>,
     options?: Omit<SetOptions, "if">,
   ): Promise<void> {
     if (typeof entries !== "object") throw new TypeError("The entries must be an object, or [key, value] pairs.");
@@ -124,7 +144,7 @@ export class KVMap<T> {
     const operations: Operation[] = [];
     for (const pair of pairs) {
       if (!Array.isArray(pair)) throw new TypeError("The entries must be an object, or [key, value] pairs.");
-      operations.push(this.operation(Code.put, pair[0]).withValue(this.codec, pair[1]).withOptions(options));
+      operations.push(this.operation(Code.put, pair[0]).withValue(this.codec, pair[1] as T).withOptions(options));
     }
     complete(operations, await this.dispatcher.callAll(operations, ignore, options));
   }
@@ -143,18 +163,21 @@ export class KVMap<T> {
   increment(key: string, by: bigint, options?: IncrementOptions): Promise<bigint>;
   increment(key: string, by: number | bigint = 1, options?: IncrementOptions): Promise<number | bigint> {
     const toSum = (reply: Reply): number | bigint => sumOf(found(reply).text(), by);
-    return this.dispatcher.call(() => incrementOperation(this.id, key, by, options), toSum, options);
+    const make = (): Operation => incrementOperation(this.id, key, by, this.withCondition(key, options));
+    return this.dispatcher.call(make, toSum, options);
   }
 
-  /** Appends text or bytes to the stored value. */
-  append(key: string, suffix: string | Uint8Array, options?: SetOptions): Promise<Revision> {
-    const codec: Codec<string | Uint8Array> = typeof suffix === "string" ? text : bytes;
-    return this.edit(() => this.operation(Code.append, key).withValue(codec, suffix), options);
+  /** Appends text or bytes to the stored value. In a JSON map it extends a string, and never damages other JSON. */
+  async append(key: string, suffix: string | Uint8Array, options?: SetOptions): Promise<Revision> {
+    return await append(this, key, suffix, this.withCondition(key, options));
   }
 
   /** Returns the part of a JSON value at a JSON Pointer, such as `/tags/0`; undefined if there is none. */
   getAt<Part = unknown>(key: string, pointer: string, options?: ReadOptions): Promise<Part | undefined> {
-    const make = (): Operation => this.operation(Code.getAt, key).withPointer(pointer).withOptions(options);
+    const make = (): Operation => {
+      checkOptions(options, READ_OPTIONS, SHARED_OPTIONS);
+      return this.operation(Code.getAt, key).withPointer(pointer).withOptions(options);
+    };
     const toPart = ({ status, buffer, start, end }: Reply): Part | undefined =>
       status === 404 ? undefined : decode<Part>(json, key, buffer, start, end);
     return this.dispatcher.call(make, toPart, options);
@@ -167,7 +190,7 @@ export class KVMap<T> {
 
   /** Removes a part of a JSON value, and returns whether it existed. */
   deleteAt(key: string, pointer: string, options?: ConditionalOptions): Promise<boolean> {
-    const make = (): Operation => this.operation(Code.deleteAt, key).withPointer(pointer).withOptions(options);
+    const make = (): Operation => this.write(this.operation(Code.deleteAt, key).withPointer(pointer), options);
     return this.dispatcher.call(make, existed, options);
   }
 
@@ -182,8 +205,8 @@ export class KVMap<T> {
   }
 
   /** Executes all steps, or none. The map must have the mode `atomic`. */
-  batch(steps: readonly BatchStep<T>[], options?: WriteOptions): Promise<BatchResult<T>[]> {
-    return executeBatch(this, steps, options);
+  batch(steps: readonly BatchStep<T | Input>[], options?: WriteOptions): Promise<BatchResult<T>[]> {
+    return executeBatch(this, steps as readonly BatchStep<T>[], options);
   }
 
   /** Lists the keys. A key that exists throughout the listing appears exactly once. */
@@ -216,7 +239,7 @@ export class KVMap<T> {
   }
 
   /** Yields the existing values, then `synced`, and then every change. It resumes by itself after failures. */
-  changes(options: ChangeOptions = {}): AsyncGenerator<Change<T>, void> {
+  changes(options: ChangeOptions = {}): AsyncGenerator<WatchedChange<T>, void> {
     return interruptible(options.signal, (signal) => changes(this, { ...options, signal }));
   }
 
@@ -228,6 +251,13 @@ export class KVMap<T> {
   /** Waits in line for the lock with this key, and renews it until it is released. */
   lock(key: string, options: LockOptions = {}): Promise<Lock> {
     return acquire(new KVMap(this.dispatcher, this.name, text), key, options);
+  }
+
+  /** Runs `action` with the lock, and releases it however the action ends. Throws if the lock was lost meanwhile. */
+  withLock<Result>(
+    key: string, action: (lock: Lock) => Result | Promise<Result>, options: LockOptions = {},
+  ): Promise<Result> {
+    return withLock(this.lock(key, options), action);
   }
 
   /** Returns the name of a lock's holder, or undefined if the lock is free. */
@@ -244,8 +274,12 @@ export class KVMap<T> {
   }
 
   /** Serves requests of one type. Resolves when the signal is aborted or the client is closed. */
-  handle<Body = unknown>(type: string, handler: Handler<T, Body>, options: HandleOptions = {}): Promise<void> {
-    return serveRequests(this, type, handler, options);
+  handle<Body = unknown>(type: string, handler: Handler<T, Body>, options?: HandleOptions): Promise<void>;
+  /** Serves the requests from Node.js clients whose type has no worker of its own. */
+  handle<Body = unknown>(handler: Handler<T, Body>, options?: HandleOptions): Promise<void>;
+  handle(first: string | Handler<T, unknown>, second?: unknown, third?: HandleOptions): Promise<void> {
+    if (typeof first === "function") return serveRequests(this, undefined, first, (second as HandleOptions) ?? {});
+    return serveRequests(this, first ?? "", second as Handler<T, unknown>, third ?? {});
   }
 
   /** Validates the writes to a map with the mode `checked`. To reject one, throw a `RefusedError`. */
@@ -259,7 +293,11 @@ export class KVMap<T> {
   }
 
   settings(options?: CallOptions): Promise<MapSettings> {
-    return this.dispatcher.call(() => this.operation(Code.settings, "-").withBytes(EMPTY), toSettings, options);
+    const make = (): Operation => {
+      checkOptions(options, CALL_OPTIONS);
+      return this.operation(Code.settings, "-").withBytes(EMPTY);
+    };
+    return this.dispatcher.call(make, toSettings, options);
   }
 
   /** Replaces all settings of the map. Omitted settings get their defaults, but an atomic map or cache stays one. */
@@ -276,6 +314,11 @@ export class KVMap<T> {
     return this.sendSettings({ patch: { ...toFields(changes), ttl } }, options);
   }
 
+  /** @internal */
+  withCondition<Options extends ConditionalOptions | undefined>(key: string, options: Options): Options {
+    return options === undefined ? options : this.dispatcher.misses.resolve(this.id, key, options);
+  }
+
   private sendSettings(body: object, options: CallOptions | undefined): Promise<MapSettings> {
     const make = (): Operation => {
       checkOptions(options, CALL_OPTIONS);
@@ -288,9 +331,34 @@ export class KVMap<T> {
     return new Operation(code, this.id, key);
   }
 
+  private write(operation: Operation, options: SetOptions | undefined): Operation {
+    return operation.withOptions(this.withCondition(operation.key, options));
+  }
+
+  private put(key: string, value: T | Input, options: SetOptions | undefined): Operation {
+    return this.write(this.operation(Code.put, key).withValue(this.codec, value as T), options);
+  }
+
+  private readOne<Result>(key: string, decoder: Decoder<Result>, options: GetOptions | undefined): Promise<Result> {
+    const make = (): Operation => {
+      checkOptions(options, GET_OPTIONS, SHARED_OPTIONS);
+      return this.read(key, options);
+    };
+    const result = this.dispatcher.call(make, decoder, options);
+    if (options?.touch === undefined) return result;
+    return result.catch(async (error) => {
+      // The result of a touch has at most 1 MiB.
+      if (!(error instanceof RefusedError && error.status === 413)) throw error;
+      const { touch, timeout, signal } = options;
+      await this.touch(key, touch!, { timeout, signal });
+      return this.readOne(key, decoder, { timeout, signal });
+    });
+  }
+
   private read(key: string, options: GetOptions | undefined): Operation {
     if (options?.touch === undefined) return this.operation(Code.get, key).withOptions(options);
-    return this.touchOperation(key, options.touch, undefined).with({ bounds: RETURN_VALUE });
+    checkReadLevel(options.read);
+    return this.touchOperation(key, options.touch, undefined).returningValue();
   }
 
   private touchOperation(key: string, ttl: number, options: ConditionalOptions | undefined): Operation {
@@ -299,11 +367,14 @@ export class KVMap<T> {
   }
 
   private edit(make: () => Operation, options: SetOptions | undefined): Promise<Revision> {
-    return this.dispatcher.call(() => make().withOptions(options), revisionOf, options);
+    return this.dispatcher.call(() => this.write(make(), options), revisionOf, options);
   }
 
   private readonly toValue: Decoder<T | undefined> = (reply, { key }) =>
     reply.status === 404 ? undefined : decode(this.codec, key, reply.buffer, reply.start, reply.end);
+
+  private readonly toPrevious: Decoder<T | undefined> = (reply, operation) =>
+    reply.isRecord ? this.toValue(reply, operation) : undefined;
 
   private readonly toText: Decoder<T | undefined> = (reply, operation) =>
     reply.status === 404 ? undefined : (reply.shortASCII() as T | undefined) ?? this.toValue(reply, operation);

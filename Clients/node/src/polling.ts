@@ -2,8 +2,9 @@
 
 import { setMaxListeners } from "node:events";
 import { performance } from "node:perf_hooks";
+import type { DispatchOptions } from "./calls";
 import { Codec, decode } from "./codecs";
-import { Dispatcher, DispatchOptions } from "./dispatcher";
+import type { Dispatcher } from "./dispatcher";
 import { DecodeError, refusal, UnavailableError } from "./errors";
 import type { Operation } from "./operation";
 import type { IterationOptions } from "./options";

@@ -3,9 +3,10 @@
 import { performance } from "node:perf_hooks";
 import { checkTimeout, Dispatcher, POLL } from "./dispatcher";
 import { RefusedError } from "./errors";
+import { nextSequence } from "./idempotency";
 import { Delivery, Job, parsePage } from "./job";
 import type { KVLog } from "./log";
-import { checkInteger, checkName, checkOptions, Code, nextSequence, Operation, WRITE_OPTIONS } from "./operation";
+import { checkInteger, checkName, checkOptions, Code, Operation, WRITE_OPTIONS } from "./operation";
 import type { CallOptions, WriteOptions } from "./options";
 import { endOfWait, found } from "./polling";
 import { parseDuration, Reply } from "./reply";
@@ -69,7 +70,7 @@ function parseStatus(source: string): QueueStatus {
 }
 
 /** A consumer group, which delivers each message of a log to one worker at a time. */
-export class Queue<T> {
+export class Queue<T, Input = never> {
   /** @internal */
   constructor(private readonly dispatcher: Dispatcher, readonly log: KVLog<T>, readonly group: string) {
     checkName(group);
@@ -82,8 +83,8 @@ export class Queue<T> {
   }
 
   /** Appends a job to the log, and so to all its queues. Returns its position. */
-  add(value: T, options?: WriteOptions): Promise<number> {
-    return this.log.append(value, options);
+  add(value: T | Input, options?: WriteOptions): Promise<number> {
+    return this.log.append(value as T, options);
   }
 
   /** Takes jobs, oldest first. The result is empty if there was none within `wait`. */
@@ -164,8 +165,7 @@ export class Queue<T> {
         const { stale } = JSON.parse(await this.call(Code.updateMessages, { ...fields, [action]: tickets }, options));
         result.push(...chunk.filter(({ position }) => stale.includes(position)));
       } catch (error) {
-        // Only the message distinguishes stale tickets from a synced write without a data directory.
-        if (!(error instanceof RefusedError && error.status === 409 && error.message.includes("ticket"))) throw error;
+        if (!(error instanceof RefusedError && error.code === "stale-ticket")) throw error;
         result.push(...chunk);
       }
     }

@@ -1,8 +1,10 @@
 import { EventEmitter } from "node:events";
+import { leaseTime } from "./clock";
 import { checkTimeout } from "./dispatcher";
 import { DecodeError, UnavailableError } from "./errors";
 import { readFeed } from "./feed";
 import type { KVMap } from "./map";
+import { CALL_OPTIONS, checkOptions } from "./operation";
 import type { CallOptions, Revision } from "./options";
 import { decodeOrSkip, isolated, pause, SKIPPED } from "./polling";
 import type { StoredRecord } from "./reply";
@@ -25,13 +27,19 @@ export interface ReplicaChange<T> {
   /** Undefined if the key is gone. */
   value: T | undefined;
   previous: T | undefined;
+  /** Whether the key is new, has another value, or is gone. The property is not enumerable. */
+  readonly type?: "add" | "update" | "remove";
 }
+
+/** Milliseconds that a poll waits, and after which the copy is stale if some owner has not confirmed it. */
+const WAIT = 1500;
+const MAX_AGE = 2500;
 
 type Contents<T> = Map<string, { value: T; revision: Revision }>;
 
 export interface Replica<T> {
-  on(event: "change", listener: (change: ReplicaChange<T>) => void): this;
-  once(event: "change", listener: (change: ReplicaChange<T>) => void): this;
+  on(event: "change", listener: (change: Required<ReplicaChange<T>>) => void): this;
+  once(event: "change", listener: (change: Required<ReplicaChange<T>>) => void): this;
 }
 
 /** A live, read-only copy of a map. It keeps its data while the nodes are unreachable. */
@@ -40,6 +48,7 @@ export class Replica<T> extends EventEmitter {
   lastError: Error | undefined;
   private contents: Contents<T> = new Map();
   private isSynced = false;
+  private currentAt = -Infinity;
   private isLoaded = false;
   private readonly controller = new AbortController();
 
@@ -53,9 +62,10 @@ export class Replica<T> extends EventEmitter {
     return new Promise((resolve, reject) => replica.run(() => resolve(replica)).catch(reject));
   }
 
-  /** Whether changes may be missing, because the replica is disconnected, catching up, or closed. */
+  /** Whether changes may be missing, because the replica is disconnected, catching up or closed, or was paused. */
   get isStale(): boolean {
-    return !this.isSynced || !this.map.dispatcher.isConnected || this.controller.signal.aborted;
+    if (!this.isSynced || !this.map.dispatcher.isConnected || this.controller.signal.aborted) return true;
+    return leaseTime() - this.currentAt > MAX_AGE;
   }
 
   get size(): number {
@@ -83,9 +93,14 @@ export class Replica<T> extends EventEmitter {
     this.controller.abort();
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   /** Only throws before the replica is loaded. */
   private async run(onLoad: () => void): Promise<void> {
     const { signal, timeout = this.map.dispatcher.timeout } = this.options;
+    checkOptions(this.options, ["prefix", "onInvalid", ...CALL_OPTIONS]);
     signal?.throwIfAborted();
     const abort = (): void => this.controller.abort(signal?.reason);
     const onStall = (): void => this.controller.abort(new UnavailableError("Loading the replica timed out."));
@@ -118,7 +133,7 @@ export class Replica<T> extends EventEmitter {
   private async follow(onProgress: () => void): Promise<void> {
     // A full listing is collected separately, so that readers never see a partial one.
     let listing: Contents<T> | undefined = new Map();
-    const options = { prefix: this.options.prefix, signal: this.controller.signal };
+    const options = { prefix: this.options.prefix, wait: WAIT, signal: this.controller.signal };
     for await (const event of readFeed(this.map.dispatcher, this.map.id, options)) {
       this.isSynced = false;
       if (event instanceof Error) {
@@ -126,7 +141,7 @@ export class Replica<T> extends EventEmitter {
       } else if (event === "reset") {
         listing = new Map();
       } else {
-        this.isSynced = event.isSynced;
+        [this.isSynced, this.currentAt] = [event.isSynced, event.currentAt];
         for (const record of event.records) this.apply(record, listing ?? this.contents);
         if (listing && event.isSynced) {
           this.replace(listing);
@@ -145,23 +160,25 @@ export class Replica<T> extends EventEmitter {
     const value = data ? decodeOrSkip(this.map.codec, key, data, { onInvalid: this.onInvalid }) : SKIPPED;
     if (value === SKIPPED) contents.delete(key);
     else contents.set(key, { value, revision });
-    if (contents === this.contents && (previous || value !== SKIPPED)) this.notify(key, previous?.value);
+    if (contents === this.contents && (previous || value !== SKIPPED)) this.notify(key, previous);
   }
 
   private replace(contents: Contents<T>): void {
     const old = this.contents;
     this.contents = contents;
     if (this.isLoaded) {
-      for (const [key, { value }] of old) if (!contents.has(key)) this.notify(key, value);
+      for (const [key, previous] of old) if (!contents.has(key)) this.notify(key, previous);
       for (const [key, { revision }] of contents) {
-        if (old.get(key)?.revision !== revision) this.notify(key, old.get(key)?.value);
+        if (old.get(key)?.revision !== revision) this.notify(key, old.get(key));
       }
     }
     this.isLoaded = true;
   }
 
-  private notify(key: string, previous: T | undefined): void {
-    isolated(() => this.emit("change", { key, value: this.get(key), previous }));
+  private notify(key: string, previous: { value: T } | undefined): void {
+    const type = !this.has(key) ? "remove" : previous ? "update" : "add";
+    const change = { key, value: this.get(key), previous: previous?.value };
+    isolated(() => this.emit("change", Object.defineProperty(change, "type", { value: type })));
   }
 
   private readonly onInvalid = (error: DecodeError): void => {

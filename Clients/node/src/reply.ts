@@ -1,11 +1,9 @@
 // The decoding of results and records.
 
-import { EMPTY, padded, Position, viewOf } from "./operation";
+import type { Position } from "./operation";
 import type { Revision } from "./options";
-import { digest, xxh3 } from "./xxh3";
-
-/** The byte before the name of a map with a mode. For logs, it stands in for that name. */
-export const enum Mark { none = 0, cache = 1, log = 2, atomic = 4 }
+import { partitionAt } from "./partitions";
+import { EMPTY, padded, viewOf } from "./writer";
 
 /** Values up to this length are decoded together with their neighbours. */
 const MAX_SHARED = 256;
@@ -19,6 +17,11 @@ export class Reply implements Position {
   epoch = 0;
   offset = 0;
   isCutOff = false;
+  /** The number of the error code; 0 if the status says it all. */
+  cause = 0;
+  /** Whether the value is a stored one, and whether that is labelled as JSON. */
+  isRecord = false;
+  isJSON = false;
   buffer = EMPTY;
   /** The range of the value, the page or the error message. */
   start = 0;
@@ -52,9 +55,13 @@ export class Reply implements Position {
     this.start = body;
     this.end = body + length;
     this.expiry = 0;
-    if (buffer[at + 10] === 1) {
+    this.cause = buffer[at + 10] === 3 && this.offset === 0 ? this.epoch : 0;
+    this.isRecord = buffer[at + 10] === 1;
+    if (this.isRecord) {
+      const flags = buffer[body + 27];
+      this.isJSON = (flags & 0x40) !== 0 && buffer[body + (flags & 0x80 ? 36 : 28)] === 1;
       this.start = nameStart(buffer, body) + buffer[body + 26] + view.getUint16(body + 24, true);
-      if (buffer[body + 27] & 0x80) this.expiry = u48(view, body + 28);
+      if (flags & 0x80) this.expiry = u48(view, body + 28);
     } else if (buffer[at + 10] === 4) {
       this.start += 8;
     }
@@ -99,13 +106,6 @@ function nameStart(buffer: Buffer, at: number): number {
   const type = at + (flags & 0x80 ? 36 : 28);
   if (!(flags & 0x40)) return type;
   return buffer[type] === 255 ? type + 2 + buffer[type + 1] : type + 1;
-}
-
-/** The partition of a key that follows its map's name, including any mark, at `at`. */
-export function partitionAt(view: DataView, at: number, mapLength: number, keyLength: number): number {
-  const isAtomic = mapLength > 0 && view.getUint8(at) === Mark.atomic;
-  xxh3(view, at, isAtomic ? mapLength : mapLength + keyLength, 0, mapLength);
-  return digest[1] >>> 22;
 }
 
 /** A record in a page. */

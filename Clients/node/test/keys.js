@@ -207,7 +207,7 @@ test("bad arguments reject their call, and leave the connection open", async (t)
   await assert.rejects(map.setMany({ ["k".repeat(20000)]: 1, short: 2 }), (error) => error.errors.size === 1);
   assert.equal(await map.get("short", null), 2);
   assert.throws(() => kv.map("no spaces"), TypeError);
-  assert.throws(() => new kvd.Client({ nodes: "http://localhost:3000" }), /HOST:PORT/);
+  assert.throws(() => new kvd.Client({ nodes: "kvd://localhost:3000" }), /HOST:PORT/);
   await assert.rejects(kvd.connect({ nodes: process.env.KVD_HTTP }), /not a kvd peer port/);
   await assert.rejects(client(t, { tls: true }), /TLS failed: The node does not use TLS/);
 });
