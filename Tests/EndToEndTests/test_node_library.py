@@ -12,11 +12,12 @@ import xxhash
 import kvd
 from certificates import Authority
 from drivers import DRIVERS, NODE_LIBRARY, Driver, Failure, LocalCluster, address, build_node_library
-from node import Node, free_port, own_cluster, until
+from node import BINARY, Node, free_port, own_cluster, until
 from python_client import background
 from quick_start import assert_prints, blocks
 
-FILES = ["keys", "ranges", "faults", "streams", "sessions", "queues", "locks"]
+FILES = ["keys", "ranges", "faults", "streams", "sessions", "queues", "locks", "retries", "values", "watching", "sending",
+         "ingress"]
 NODE_PATH = os.pathsep.join(filter(None, [os.environ.get("NODE_PATH"), "/usr/share/nodejs"]))
 
 
@@ -26,9 +27,9 @@ def run_node(*arguments, input=None, **environment):
                           timeout=100, env={**os.environ, "NODE_PATH": NODE_PATH, **environment})
 
 
-def run_tests(file, node, **environment):
+def run_tests(file, node):
     done = run_node(f"test/{file}.js", KVD_PEER=address(node.peer_address), KVD_HTTP=address(node.address),
-                    **environment)
+                    KVD_BINARY=str(BINARY))
     assert done.returncode == 0 and re.search(r"^# pass [1-9]", done.stdout, re.MULTILINE), done.stdout + done.stderr
 
 
@@ -39,7 +40,7 @@ def lone():
     node.stop()
 
 
-@pytest.mark.parametrize("file", [*FILES, pytest.param("load", marks=pytest.mark.extended)])
+@pytest.mark.parametrize("file", [*FILES, "fixture", pytest.param("load", marks=pytest.mark.extended)])
 def test_on_one_node(lone, file):
     run_tests(file, lone)
 
@@ -49,12 +50,6 @@ def test_on_three_nodes():
     with LocalCluster() as cluster:
         for file in FILES:
             run_tests(file, cluster.nodes[0])
-
-
-def test_sessions_with_express(lone):
-    if run_node("-e", 'require("express"), require("express-session")').returncode != 0:
-        pytest.skip("express-session is not in NODE_PATH, and Debian has no package of it")
-    run_tests("sessions", lone, KVD_EXPRESS="1")
 
 
 def test_the_examples_of_the_manual_print_what_they_say(lone, tmp_path):

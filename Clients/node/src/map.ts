@@ -5,7 +5,7 @@ import { Codec, decode, json, text } from "./codecs";
 import { ComputeOptions, getOrCompute, LOCK_SUFFIX } from "./compute";
 import { deleteKeys } from "./deletion";
 import type { Dispatcher } from "./dispatcher";
-import { PartialError, RefusedError, withCallerStack } from "./errors";
+import { PartialError, withCallerStack } from "./errors";
 import { CheckedWrite, HandleOptions, Handler, serveChecks, serveRequests } from "./handlers";
 import { countKeys, Item, listItems, listRecords, ListOptions, RangeOptions } from "./listing";
 import { acquire, Lock, LockOptions, readHolder, withLock } from "./lock";
@@ -344,15 +344,7 @@ export class KVMap<T, Input = never> {
       checkOptions(options, GET_OPTIONS, SHARED_OPTIONS);
       return this.read(key, options);
     };
-    const result = this.dispatcher.call(make, decoder, options);
-    if (options?.touch === undefined) return result;
-    return result.catch(async (error) => {
-      // The result of a touch has at most 1 MiB.
-      if (!(error instanceof RefusedError && error.status === 413)) throw error;
-      const { touch, timeout, signal } = options;
-      await this.touch(key, touch!, { timeout, signal });
-      return this.readOne(key, decoder, { timeout, signal });
-    });
+    return this.dispatcher.call(make, decoder, options);
   }
 
   private read(key: string, options: GetOptions | undefined): Operation {

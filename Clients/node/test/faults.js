@@ -4,7 +4,7 @@
 const assert = require("node:assert/strict");
 const { getEventListeners } = require("node:events");
 const { test } = require("node:test");
-const { client, kvd, newMap, program, proxy, times, unique } = require("./support");
+const { client, kvd, newMap, program, proxy, times, unique, until } = require("./support");
 
 test("concurrent calls share a write, and each gets its own reply", async (t) => {
   const link = await proxy(t);
@@ -103,6 +103,18 @@ test("a connection that stays open but silent is replaced", async (t) => {
   kv.once("disconnect", (_, reason) => reasons.push(reason) && release());
   assert.equal(await kv.map(unique()).increment("n"), 1);
   assert.deepEqual(reasons, ["The node does not respond."]);
+});
+
+test("a silent node is left even if every call has timed out long before", async (t) => {
+  const link = await proxy(t);
+  const kv = await client(t, link.options);
+  const release = link.hold();
+  let reason;
+  kv.once("disconnect", (_, text) => (reason = text));
+  await assert.rejects(kv.map(unique()).get("k", { timeout: 10 }), kvd.UnavailableError);
+  await until(() => reason);
+  release();
+  assert.equal(reason, "The node does not respond.");
 });
 
 test("a page of a load balancer delays the calls of a client that has been connected", async (t) => {

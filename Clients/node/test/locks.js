@@ -3,7 +3,7 @@
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { kvd, newMap, times } = require("./support");
+const { client, kvd, newMap, program, times, unique, until } = require("./support");
 
 test("hundreds of waiters are served in order, and aborted ones leave", async (t) => {
   const map = await newMap(t);
@@ -50,4 +50,39 @@ test("one caller computes, and another takes over if it fails", async (t) => {
   assert.ok((await map.entry("k")).expires);
   assert.equal(await map.getOrCompute("raced", () => map.set("raced", "new").then(() => "old")), "old");
   assert.equal(await map.get("raced"), "new");
+});
+
+test("a lock is released however its block ends, and reports a loss", async (t) => {
+  const map = await newMap(t);
+  const lock = await map.lock("door");
+  assert.equal(lock.isHeld, true);
+  await lock[Symbol.asyncDispose]();
+  assert.deepEqual([lock.isHeld, await map.lockHolder("door")], [false, undefined]);
+  await assert.rejects(map.withLock("door", () => assert.fail("a bug")), /a bug/);
+  assert.equal(await map.withLock("door", ({ isHeld }) => isHeld, { wait: 0 }), true);
+  assert.equal(await map.withLock("door", (held) => held.release()), true);
+  const lose = (held) => map.set("door", "another").then(() => until(() => !held.isHeld));
+  await assert.rejects(map.withLock("door", lose, { ttl: 1500 }), { code: "lock-lost" });
+  assert.equal(await map.get("door"), "another");
+});
+
+test("a lock is not held after a pause or a suspension, even before any timer has run", async () => {
+  const { stdout, stderr } = await program(`
+    const map = (await kvd.connect({ nodes })).map("${unique()}");
+    const [brief, long] = [await map.lock("a", { ttl: 200 }), await map.lock("b", { ttl: 60000 })];
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
+    console.log(brief.isHeld, brief.signal.aborted, long.isHeld);
+    const [{ signal }, { now }] = [long, Date];
+    Date.now = () => now() + 60000;
+    const alive = setTimeout(() => undefined, 5000);
+    await require("node:events").once(signal, "abort");
+    clearTimeout(alive);
+    console.log(long.isHeld);`);
+  assert.equal(stdout, "false true true\nfalse\n", stderr);
+});
+
+test("a cluster that has been written to is not restored", async (t) => {
+  const kv = await client(t);
+  await kv.map(unique()).set("k", 1);
+  assert.equal(await kv.restoreIfNew(() => assert.fail("filled")), false);
 });

@@ -2,6 +2,7 @@
 "use strict";
 
 const assert = require("node:assert/strict");
+const { randomUUID } = require("node:crypto");
 const { EventEmitter, once } = require("node:events");
 const { test } = require("node:test");
 const { promisify } = require("node:util");
@@ -47,35 +48,55 @@ test("the store passes errors to its callback", async (t) => {
   await assert.rejects(promisify(store.get)("a"), kvd.UnavailableError);
 });
 
-// Debian has no express-session. The test runs where both modules are in NODE_PATH, and pytest reports the skip.
-if (process.env.KVD_EXPRESS) {
-  test("two Express servers share their sessions", async (t) => {
-    const [express, session] = [require("express"), require("express-session")];
-    const { name } = await newMap(t);
-    const serve = async () => {
-      const store = kvd.sessionStore(session, (await client(t)).map(name));
-      const options = { store, secret: "test", resave: false, saveUninitialized: false, cookie: { maxAge: 60000 } };
-      const server = express()
-        .use(session(options))
-        .get("/visit", (request, response) => response.json((request.session.n = (request.session.n || 0) + 1)))
-        .get("/peek", (request, response) => response.json(request.session.n || 0))
-        .get("/renew", (request, response) => request.session.regenerate((error) => response.json(!error)))
-        .listen(0, "127.0.0.1");
-      await once(server, "listening");
-      t.after(() => {
-        server.close();
-        server.closeAllConnections();
-      });
-      return (path, cookie = "") => fetch(`http://127.0.0.1:${server.address().port}${path}`, { headers: { cookie } });
-    };
-    const [a, b] = [await serve(), await serve()];
-    const first = await a("/visit");
-    await first.text();
-    const [cookie] = first.headers.get("set-cookie").split(";");
-    const results = [];
-    for (const [server, path] of [[b, "/visit"], [a, "/peek"], [b, "/peek"], [a, "/renew"], [b, "/peek"]]) {
-      results.push(await (await server(path, cookie)).json());
-    }
-    assert.deepEqual(results, [2, 2, 2, true, 0]);
-  });
+/**
+ * Serves a request as express-session documents its use of a store: `get` for the cookie's id, and then `set` if the
+ * session has changed, `touch` if it has not, or `destroy`.
+ */
+async function imitateExpress(store, path, id) {
+  const call = (method, ...parameters) => promisify(store[method]).apply(store, parameters);
+  const stored = id ? await call("get", id) : null;
+  const cookie = { originalMaxAge: 60000, expires: new Date(Date.now() + 60000), httpOnly: true, path: "/" };
+  const [key, session] = [stored ? id : randomUUID(), { ...stored, cookie }];
+  if (path === "/renew") return call("destroy", key).then(() => [true]);
+  if (path === "/visit") await call("set", key, Object.assign(session, { n: (session.n || 0) + 1 }));
+  else if (stored) await call("touch", key, session);
+  return [session.n || 0, key];
 }
+
+/** Returns a function from a path and a cookie to the response and the new cookie. */
+async function serve(t, map) {
+  let express, session;
+  try {
+    [express, session] = [require("express"), require("express-session")];
+  } catch (error) {
+    // Debian has no package of express-session.
+    return imitateExpress.bind(null, kvd.sessionStore({ Store: EventEmitter }, map));
+  }
+  const store = kvd.sessionStore(session, map);
+  const server = express()
+    .use(session({ store, secret: "test", resave: false, saveUninitialized: false, cookie: { maxAge: 60000 } }))
+    .get("/visit", (request, response) => response.json((request.session.n = (request.session.n || 0) + 1)))
+    .get("/peek", (request, response) => response.json(request.session.n || 0))
+    .get("/renew", (request, response) => request.session.regenerate((error) => response.json(!error)))
+    .listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => {
+    server.close();
+    server.closeAllConnections();
+  });
+  return async (path, cookie = "") => {
+    const response = await fetch(`http://127.0.0.1:${server.address().port}${path}`, { headers: { cookie } });
+    return [await response.json(), String(response.headers.get("set-cookie")).split(";")[0]];
+  };
+}
+
+test("two web servers share their sessions", async (t) => {
+  const map = await newMap(t);
+  const [a, b] = [await serve(t, map), await serve(t, (await client(t)).map(map.name))];
+  const [, cookie] = await a("/visit");
+  const results = [];
+  for (const [server, path] of [[b, "/visit"], [a, "/peek"], [b, "/peek"], [a, "/renew"], [b, "/peek"]]) {
+    results.push((await server(path, cookie))[0]);
+  }
+  assert.deepEqual(results, [2, 2, 2, true, 0]);
+});

@@ -44,6 +44,7 @@ async function proxy(t) {
   const sockets = new Set();
   const control = {
     writes: 0,
+    sent: [],
     isRefusing: false,
     onReply: (chunk, socket) => socket.write(chunk),
     disconnect: () => sockets.forEach((socket) => socket.destroy()),
@@ -52,7 +53,7 @@ async function proxy(t) {
     if (control.isRefusing) return void socket.destroy();
     const upstream = net.connect({ host, port, noDelay: true });
     sockets.add(socket);
-    socket.on("data", () => control.writes++).pipe(upstream);
+    socket.on("data", (chunk) => ++control.writes && control.sent.push(chunk)).pipe(upstream);
     upstream.on("data", (chunk) => control.onReply(chunk, socket));
     socket.on("error", () => socket.destroy()).on("close", () => upstream.destroy());
     upstream.on("error", () => socket.destroy()).on("close", () => socket.destroy());
@@ -68,6 +69,14 @@ async function proxy(t) {
     return () => {
       control.onReply = forward;
       for (const reply of held) forward(...reply);
+    };
+  };
+  /** Closes the connection instead of forwarding the next reply. */
+  control.loseReply = () => {
+    const forward = control.onReply;
+    control.onReply = (_, socket) => {
+      control.onReply = forward;
+      socket.destroy();
     };
   };
   return control;
