@@ -52,14 +52,29 @@ def test_on_three_nodes():
             run_tests(file, cluster.nodes[0])
 
 
-def test_the_examples_of_the_manual_print_what_they_say(lone, tmp_path):
+@pytest.fixture
+def app(tmp_path):
+    """The path of a program that can import the library."""
     build_node_library()
     (tmp_path / "node_modules").mkdir()
     (tmp_path / "node_modules/kvd-client").symlink_to(NODE_LIBRARY)
-    first, streams, queues, handlers, _ = blocks("docs/node.md", "js")
+    return tmp_path / "app.mjs"
+
+
+def test_the_examples_of_the_manual_print_what_they_say(lone, app):
+    first, streams, queues, handlers, _, testing = blocks("docs/node.md", "js")
     program = (first.replace("{ connect }", "{ connect, RefusedError }").replace("await kv.close();", "")
-               + streams + "while (!live.isStale) await users.get('42');" + queues + handlers)
-    assert_prints(program, "node", tmp_path / "app.mjs", lone)
+               + streams + "while (live.get('42').name === 'Ada') await users.get('42');"
+               + queues + handlers + testing)
+    assert_prints(program, "node", app, lone, env={**os.environ, "KVD_BINARY": str(BINARY)})
+
+
+def test_the_guide_for_users_of_fero_prints_what_it_says(app):
+    node = Node("--cores", "1", "--discovery", "off", memory="128MiB")
+    try:
+        assert_prints("".join(blocks("docs/client-fero.md", "js")), "node", app, node)
+    finally:
+        node.stop()
 
 
 def test_a_python_worker_gets_the_json_values_that_node_sends(lone, space):
