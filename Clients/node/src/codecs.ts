@@ -27,7 +27,9 @@ export interface Bytes extends Codec<Uint8Array> {
 export const bytes: Bytes = {
   encode(value) {
     if (!ArrayBuffer.isView(value)) throw new TypeError(`Expected a Buffer or Uint8Array, but got ${typeof value}.`);
-    return Buffer.from(new Uint8Array(value.buffer, value.byteOffset, value.byteLength));
+    const copy = Buffer.allocUnsafe(value.byteLength);
+    copy.set(value.BYTES_PER_ELEMENT === 1 ? value : new Uint8Array(value.buffer, value.byteOffset, copy.length));
+    return copy;
   },
   decode: (data) => data,
 };
@@ -40,8 +42,20 @@ export const json: Codec<any> = {
   decode: (data) => parse(utf8(data, 0, data.length)),
 };
 
-const MAY_HAVE_LARGE_INTEGER = /(?:^|[\s,:[])-?\d{16}/;
+const LARGE_INTEGER = /(?:^|[\s,:[])-?\d{16}/;
 const INTEGER = /^-?\d+$/;
+
+function isDigit(source: string, index: number): boolean {
+  return (source.charCodeAt(index) - 48) >>> 0 < 10;
+}
+
+/** Any 16 digits in a row include two that are 8 apart at multiples of 8, which is much cheaper to look for. */
+function mayHaveLargeInteger(source: string): boolean {
+  for (let index = 8; index < source.length; index += 8) {
+    if (isDigit(source, index) && isDigit(source, index - 8)) return LARGE_INTEGER.test(source);
+  }
+  return false;
+}
 
 /** Throws for invalid UTF-8, which `toString` silently replaces. */
 function utf8(buffer: Buffer, start: number, end: number): string {
@@ -61,7 +75,7 @@ function stringify(value: unknown): string {
     return stringifyExactly(value);
   }
   if (result === undefined) throw new TypeError(`JSON cannot represent a value of type ${typeof value}.`);
-  return MAY_HAVE_LARGE_INTEGER.test(result) ? stringifyExactly(value) : result;
+  return mayHaveLargeInteger(result) ? stringifyExactly(value) : result;
 }
 
 /** Writes a bigint as an integer, and a large number with an exponent, so that each is read back as it was. */
@@ -77,7 +91,7 @@ function stringifyExactly(value: unknown): string {
 function parse(source: string): unknown {
   if (source.charCodeAt(0) === 0xfeff) source = source.slice(1);
   const value: unknown = JSON.parse(source);
-  if (!MAY_HAVE_LARGE_INTEGER.test(source)) return value;
+  if (!mayHaveLargeInteger(source)) return value;
   const marker = randomUUID();
   let isInString = false;
   const marked = source.replace(/\\.|"|-?\d[\d.eE+-]*/g, (token) => {
@@ -89,12 +103,27 @@ function parse(source: string): unknown {
   );
 }
 
+function copyOf(buffer: Buffer, start: number, end: number): Buffer {
+  const copy = Buffer.allocUnsafe(end - start);
+  copy.set(new Uint8Array(buffer.buffer, buffer.byteOffset + start, end - start));
+  return copy;
+}
+
+/** @internal Decodes a value of the codec `text` or `json`. */
+export function decodeText<T>(codec: Codec<T>, key: string, source: string): T {
+  try {
+    return (codec === json ? parse(source) : source) as T;
+  } catch (error) {
+    throw new DecodeError(key, error);
+  }
+}
+
 /** @internal Decodes a part of a buffer that may be reused afterwards. */
 export function decode<T>(codec: Codec<T>, key: string, buffer: Buffer, start = 0, end = buffer.length): T {
   try {
     if ((codec as Codec<unknown>) === text) return utf8(buffer, start, end) as T;
     if (codec === json) return parse(utf8(buffer, start, end)) as T;
-    return codec.decode(Buffer.from(buffer.subarray(start, end)));
+    return codec.decode(copyOf(buffer, start, end));
   } catch (error) {
     throw new DecodeError(key, error);
   }

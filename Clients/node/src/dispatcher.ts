@@ -9,9 +9,10 @@ import { ClientMetrics, outcomeOf } from "./metrics";
 import { Misses } from "./misses";
 import type { Nodes } from "./nodes";
 import { Code, encodeRange, LINEARIZABLE, Operation, Position, Traffic } from "./operation";
+import { Paced, Pacer } from "./pacer";
 import { Pool, PoolListener, PoolSettings } from "./pool";
 import type { Reply } from "./reply";
-import { setImmediate, setTimeout } from "./timers";
+import { setTimeout } from "./timers";
 import { Written } from "./written";
 
 /** A lone call with this many operations is sent at once. Waiting for others would cost more than sharing saves. */
@@ -38,7 +39,7 @@ export function checkTimeout(timeout: number): number {
 }
 
 /** Coalesces operations into frames, and decides from each reply whether to finish or retry its operation. */
-export class Dispatcher implements PoolListener, CallListener {
+export class Dispatcher implements PoolListener, CallListener, Paced {
   readonly timeout: number;
   readonly calls: Calls = new Calls(this);
   readonly pool: Pool;
@@ -53,7 +54,7 @@ export class Dispatcher implements PoolListener, CallListener {
   private queue: Operation[] = [];
   private retries: Operation[] = [];
   private retryCount = 0;
-  private isFlushScheduled = false;
+  private readonly pacer: Pacer = new Pacer(this);
   private closing: Promise<void> | undefined;
 
   constructor(
@@ -163,8 +164,8 @@ export class Dispatcher implements PoolListener, CallListener {
     if (first.code !== Code.ring) this.pool.lastName = first.isOnLog ? first.key : first.map;
     if (this.queue.length === 0) this.queue = operations.slice();
     else for (const operation of operations) this.queue.push(operation);
-    if (remaining >= FULL_FRAME && this.calls.foreground === 1 && !this.isFlushScheduled) this.flush();
-    else this.scheduleFlush();
+    if (remaining >= FULL_FRAME && this.calls.foreground === 1 && !this.pacer.isScheduled) this.flush();
+    else this.pacer.schedule();
   }
 
   // Results
@@ -185,7 +186,7 @@ export class Dispatcher implements PoolListener, CallListener {
   private release(operation: Operation): void {
     this.sessions.release(operation);
     this.lanes.release(operation);
-    if (this.lanes.ready.length > 0) this.scheduleFlush();
+    if (this.lanes.ready.length > 0) this.pacer.schedule();
   }
 
   private finish(operation: Operation, value: unknown, error?: Error): void {
@@ -296,21 +297,23 @@ export class Dispatcher implements PoolListener, CallListener {
     if (operation.isDone) return;
     this.retryCount++;
     this.retries.push(operation);
-    this.scheduleFlush();
+    this.pacer.schedule();
   }
 
   // Sending
 
-  /** All calls of one turn of the event loop share a frame. */
-  private scheduleFlush(): void {
-    if (this.isFlushScheduled) return;
-    this.isFlushScheduled = true;
-    setImmediate(this.flush);
+  get inFlight(): number {
+    let count = 0;
+    for (const { backlog } of this.pool.connections) count += backlog.inFlight[Traffic.ordinary];
+    return count;
   }
 
-  private readonly flush = (): void => {
+  get queued(): number {
+    return this.queue.length;
+  }
+
+  flush(): void {
     const { pool, lanes } = this;
-    this.isFlushScheduled = false;
     if (pool.home === undefined) pool.demand();
     if (pool.home === undefined) return;
     for (const connection of pool.connections) {
@@ -323,7 +326,7 @@ export class Dispatcher implements PoolListener, CallListener {
     this.queue = [];
     for (const operation of queue) if (!operation.isDone && lanes.admit(operation)) this.send(operation);
     for (const connection of pool.connections) connection.flush();
-  };
+  }
 
   private send(operation: Operation): void {
     if (operation.isDone) return;
@@ -355,14 +358,14 @@ export class Dispatcher implements PoolListener, CallListener {
   }
 
   onCapacity(connection: Connection): void {
-    if (connection.backlog.size > 0) this.scheduleFlush();
+    if (connection.backlog.size > 0 || this.pacer.isDelaying) this.pacer.schedule();
   }
 
   onLost(unanswered: Operation[]): void {
     const retries = unanswered.filter((operation) => !operation.isDone && this.isRetriable(operation));
     this.retryCount += retries.filter(({ attempts, traffic }) => attempts > 0 && traffic !== Traffic.ring).length;
     this.retries = retries.concat(this.retries);
-    this.scheduleFlush();
+    this.pacer.schedule();
   }
 
   onFatal(error: KVError): void {

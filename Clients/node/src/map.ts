@@ -1,7 +1,7 @@
 import { append } from "./append";
 import { BatchResult, BatchStep, executeBatch, incrementOperation, sumOf } from "./batch";
 import type { Decoder, Results } from "./calls";
-import { Codec, decode, json, text } from "./codecs";
+import { Codec, decode, decodeText, json, text } from "./codecs";
 import { ComputeOptions, getOrCompute, LOCK_SUFFIX } from "./compute";
 import { deleteKeys } from "./deletion";
 import type { Dispatcher } from "./dispatcher";
@@ -128,7 +128,7 @@ export class KVMap<T, Input = never> {
   async getMany(keys: Iterable<string>, options?: ReadOptions): Promise<(T | undefined)[]> {
     checkOptions(options, GET_OPTIONS, SHARED_OPTIONS);
     const operations = listOf(keys).map((key) => this.read(key, options));
-    const decoder = (this.codec as Codec<unknown>) === text ? this.toText : this.toValue;
+    const decoder = (this.codec as Codec<unknown>) === text || this.codec === json ? this.fromText : this.toValue;
     const { values, errors } = await this.dispatcher.callAll(operations, decoder, options);
     if (errors) throw withCallerStack(errors.values().next().value);
     return values;
@@ -368,8 +368,10 @@ export class KVMap<T, Input = never> {
   private readonly toPrevious: Decoder<T | undefined> = (reply, operation) =>
     reply.isRecord ? this.toValue(reply, operation) : undefined;
 
-  private readonly toText: Decoder<T | undefined> = (reply, operation) =>
-    reply.status === 404 ? undefined : (reply.shortASCII() as T | undefined) ?? this.toValue(reply, operation);
+  private readonly fromText: Decoder<T | undefined> = (reply, operation) => {
+    const source = reply.status === 404 ? undefined : reply.shortASCII();
+    return source === undefined ? this.toValue(reply, operation) : decodeText(this.codec, operation.key, source);
+  };
 }
 
 function listOf(keys: Iterable<string>): readonly string[] {
