@@ -111,6 +111,23 @@ def test_calls_on_a_key_stay_in_order_while_the_client_finds_its_owner(trio, spa
                 assert.deepEqual(await Promise.all(rounds), await times(100, (round) => times(12, () => round + 1)));""")
 
 
+@pytest.mark.extended
+def test_a_client_whose_connections_have_all_died_replaces_them_together(trio):
+    with Program() as run:
+        run("""const net = require("node:net"), { connect } = net;
+               state.sockets = [];
+               net.connect = (options) => state.sockets[state.sockets.push(connect(options)) - 1];""")
+        run.connect(nodes=peer(trio.nodes[0]))
+        until(lambda: run("await times(30, (key) => state.kv.map().get(`${key}`)); return state.kv.metrics.connections") == 3,
+              "the client has all connections")
+        seconds = run("""await state.kv.map().getMany(await times(30, String));
+                         for (const socket of state.sockets) socket.write = () => true;
+                         const start = performance.now();
+                         await state.kv.ping();
+                         return (performance.now() - start) / 1000;""")
+        assert within(seconds, 4)
+
+
 def test_a_client_returns_to_its_load_balancer(trio):
     with Proxy(trio.nodes[0], trio.nodes[0].peer_address) as proxy, Program() as run:
         run.connect(nodes=proxy.address)
@@ -170,6 +187,26 @@ def test_every_kind_of_call_leaves_a_failed_node(network, cluster, fault):
         until(lambda: not run(f'return Object.values(state).some((kv) => kv.home === "{peer(victim)}")'),
               "all clients leave", 20, every=0.05)
         assert within(time.monotonic() - start, 4)
+
+
+@pytest.mark.extended
+def test_a_node_that_is_cut_off_serves_no_old_listing_and_keeps_no_replica_current(network, cluster):
+    *hosts, client = network.hosts
+    nodes = cluster.start(hosts, "--expect", "3")
+    cluster.until_one(nodes)
+    cluster.until_in_step(nodes)
+    with Program(client) as run:
+        run.connect(nodes=peer(nodes[0]))
+        run.connect("pinned", nodes=peer(nodes[0]), discovery=False)
+        run("state.replica = await state.pinned.map().replica()")
+        for host in hosts[1:]:
+            network.cut(hosts[0], host)
+        until(lambda: nodes[1].call("PUT", "/new", b"1").status < 300, "the others take over", 20)
+        until(lambda: run("return state.replica.isStale"), "the replica is stale")
+        assert run("return (await state.kv.map().keys().next()).value") == "new"
+        assert run('return [state.replica.isStale, await state.pinned.map().get("new")]') == [True, None]
+        network.heal()
+        until(lambda: run('return !state.replica.isStale && state.replica.get("new")'), "the replica is current", 20)
 
 
 @pytest.mark.extended

@@ -20,9 +20,10 @@ const MAGIC = "kvd1";
 const MIN_VERSION = 3;
 const SYNC_VERSION = 4;
 const DELETION_VERSION = 5;
-/** The first version with consumer groups, waiting writes and error codes. */
-const QUEUE_VERSION = 5;
-export const VERSION = QUEUE_VERSION;
+/** The first version with consumer groups and waiting writes, and the first with error codes. */
+export const QUEUE_VERSION = 5;
+export const CODE_VERSION = 5;
+const VERSION = QUEUE_VERSION;
 /** Pages of changes are the longest frames, at about 16 MiB. */
 const MAX_FRAME = 64 << 20;
 /** Large values are written in chunks of this size, so that their progress shows. */

@@ -1,7 +1,7 @@
 import { performance } from "node:perf_hooks";
 import { Call, CallListener, Calls, Decoder, DispatchOptions, Results } from "./calls";
 import { backOff } from "./clock";
-import { Connection, VERSION } from "./connection";
+import { CODE_VERSION, Connection } from "./connection";
 import { causeOf, DecodeError, KVError, refusal, UnavailableError, UnknownOutcomeError } from "./errors";
 import { Protection, Sessions } from "./idempotency";
 import { Lanes } from "./lanes";
@@ -239,8 +239,8 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
   }
 
   /** Whether a read may get a newer value elsewhere. If all nodes are cut off, an old value is better than none. */
-  private hasAlternative(connection: Connection, { attempts }: Operation): boolean {
-    if (attempts >= CUT_OFF_ATTEMPTS) return false;
+  private hasAlternative(connection: Connection, { attempts, traffic }: Operation): boolean {
+    if (attempts >= CUT_OFF_ATTEMPTS || traffic !== Traffic.ordinary) return false;
     return connection !== this.pool.home || performance.now() < connection.health.cutOffSince + CUT_OFF_SEARCH;
   }
 
@@ -254,7 +254,8 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
     const message = reply.text();
     if (status >= HANDLER_OFFSET) return this.finish(operation, undefined, refusal(status - HANDLER_OFFSET, message));
     // The result of a retry may come from an older owner, through a node that has codes.
-    const code = causeOf(reply.cause, connection.version < VERSION || operation.mayBeApplied ? message : "");
+    const mayLackCode = connection.version < CODE_VERSION || operation.mayBeApplied;
+    const code = causeOf(reply.cause, mayLackCode ? message : "");
     if (code === "upgrade-required" && operation.code === Code.put && operation.traffic === Traffic.poll) {
       // A lock does not retry until all nodes are upgraded, since it can poll instead.
       this.fail(operation, refusal(400, message, code));
@@ -359,6 +360,10 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
 
   onCapacity(connection: Connection): void {
     if (connection.backlog.size > 0 || this.pacer.isDelaying) this.pacer.schedule();
+  }
+
+  onHome(): void {
+    this.pacer.schedule();
   }
 
   onLost(unanswered: Operation[]): void {

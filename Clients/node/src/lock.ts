@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { performance } from "node:perf_hooks";
 import { leaseTime } from "./clock";
+import { QUEUE_VERSION } from "./connection";
 import { checkTimeout } from "./dispatcher";
 import { ConditionFailedError, falseIfConflict, KVError, RefusedError, UnknownOutcomeError } from "./errors";
 import { nextSequence } from "./idempotency";
@@ -153,6 +154,7 @@ async function waitInLine(
 ): Promise<Revision | false | undefined> {
   const { signal, timeout = map.dispatcher.timeout } = options;
   signal?.throwIfAborted();
+  if ((map.dispatcher.pool.home?.version ?? QUEUE_VERSION) < QUEUE_VERSION) return undefined;
   const wait = Math.max(0, Math.min(deadline - performance.now(), MAX_WAIT));
   const makeWaiting = (): Operation => make().with({ waitsUntil: performance.now() + wait });
   try {

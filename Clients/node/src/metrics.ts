@@ -16,6 +16,7 @@ export interface CallEvent {
 export interface ClientMetrics {
   /** The finished calls, by outcome. */
   calls: Record<Outcome, number>;
+  /** Including the long polls of loops, replicas and workers. */
   pendingCalls: number;
   /** How many operations were sent again. */
   retries: number;

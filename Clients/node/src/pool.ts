@@ -40,6 +40,7 @@ export interface PoolListener {
   readonly hasForegroundCalls: boolean;
   onReply(connection: Connection, operation: Operation, reply: Reply): void;
   onCapacity(connection: Connection): void;
+  onHome(): void;
   onLost(unanswered: Operation[]): void;
   /** No address will work with this configuration. */
   onFatal(error: KVError): void;
@@ -183,7 +184,7 @@ export class Pool implements ConnectionListener {
     for (const other of this.active()) {
       if (other !== next && (other.node === next.node || (other === old && !isDirect))) this.retire(other);
     }
-    this.listener.onLost([]);
+    this.listener.onHome();
   }
 
   /** Completes a move to a seed. */
@@ -327,8 +328,10 @@ export class Pool implements ConnectionListener {
     this.noteFailure(connection, reason, wasHome || wasCandidate);
     // Once the configuration has worked, a foreign response or a TLS error may be a load balancer's passing fault.
     const isFinal = fatal instanceof RefusedError || this.nodes.cluster === "";
-    if (fatal && isFinal && !this.home && !this.beacons && this.nodes.haveAllFailed) this.listener.onFatal(fatal);
+    if (fatal && isFinal && !this.home && this.nodes.haveAllFailed) this.listener.onFatal(fatal);
     if (wasHome) this.replaceHome(undefined);
+    // After a pause all connections may be dead. Finding that out for one after the other would take too long.
+    if (connection.isOpen) for (const other of this.active()) this.probe(other);
   }
 
   private noteFailure({ address }: Connection, reason: string, delaysSeed: boolean): void {
