@@ -1,6 +1,5 @@
 """How the Node.js library chooses its nodes: owners, load balancers, failures and discovery."""
 
-import contextlib
 import json
 import queue
 import subprocess
@@ -24,7 +23,8 @@ class Program:
     SOURCE = """
         const kvd = require("."), assert = require("node:assert/strict"), state = {};
         const times = (count, action) => Promise.all(Array.from({ length: count }, (_, index) => action(index)));
-        require("node:readline").createInterface({ input: process.stdin }).on("close", process.exit).on("line", (line) =>
+        const input = require("node:readline").createInterface({ input: process.stdin });
+        input.on("close", process.exit).on("line", (line) =>
           eval(`(async () => { ${JSON.parse(line)} })()`).then((result) => ({ result }), ({ stack }) => ({ stack }))
             .then((reply) => console.log(JSON.stringify(reply))));"""
 
@@ -108,7 +108,8 @@ def test_calls_on_a_key_stay_in_order_while_the_client_finds_its_owner(trio, spa
                   rounds.push(times(12, (key) => map.increment(String(key))));
                   await require("node:timers/promises").setTimeout(2);
                 }}
-                assert.deepEqual(await Promise.all(rounds), await times(100, (round) => times(12, () => round + 1)));""")
+                const expected = await times(100, (round) => times(12, () => round + 1));
+                assert.deepEqual(await Promise.all(rounds), expected);""")
 
 
 @pytest.mark.extended
@@ -118,12 +119,12 @@ def test_a_client_whose_connections_have_all_died_replaces_them_together(trio):
                state.sockets = [];
                net.connect = (options) => state.sockets[state.sockets.push(connect(options)) - 1];""")
         run.connect(nodes=peer(trio.nodes[0]))
-        until(lambda: run("await times(30, (key) => state.kv.map().get(`${key}`)); return state.kv.metrics.connections") == 3,
-              "the client has all connections")
+        count = "await state.kv.map().getMany(await times(30, String)); return state.kv.metrics.connections"
+        until(lambda: run(count) == 3, "the client has all connections")
         seconds = run("""await state.kv.map().getMany(await times(30, String));
                          for (const socket of state.sockets) socket.write = () => true;
                          const start = performance.now();
-                         await state.kv.ping();
+                         for (let key = 0; key < 30; key++) await state.kv.map().get(`${key}`);
                          return (performance.now() - start) / 1000;""")
         assert within(seconds, 4)
 
@@ -135,7 +136,9 @@ def test_a_client_returns_to_its_load_balancer(trio):
         run('await state.kv.map().get("k")')
         assert run("return state.kv.home") != proxy.address
         proxy.restore()
+        start = time.monotonic()
         until(lambda: run("return state.kv.home") == proxy.address, "the client returns", 20)
+        assert within(time.monotonic() - start, 5)
 
 
 @pytest.mark.extended
@@ -237,14 +240,16 @@ def test_a_client_without_an_address_finds_its_cluster(network, cluster, how):
         run.connect("shop", cluster="shop", discoveryPort=4099)
         assert run("return [state.kv.home, state.shop.home]") == [peer(first), peer(second)]
         run("""const options = [{ cluster: "other" }, { discovery: false }, { token: "t" }];
-               await times(3, (index) => assert.rejects(kvd.connect({ ...options[index], timeout: 1500 }), /timed out/));""")
+               await times(3, (index) =>
+                 assert.rejects(kvd.connect({ ...options[index], timeout: 1500 }), /timed out/));""")
 
 
 @pytest.mark.extended
 def test_a_client_works_through_nginx_with_tls_and_a_prefix(trio, tmp_path):
     authority, port = Authority(tmp_path), free_port()
     identity = authority.issue()
-    temporary = "".join(f"{kind}_temp_path {tmp_path};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    kinds = "client_body", "proxy", "fastcgi", "uwsgi", "scgi"
+    temporary = "".join(f"{kind}_temp_path {tmp_path};" for kind in kinds)
     (tmp_path / "nginx.conf").write_text(f"""daemon off; master_process off; pid {tmp_path}/pid; events {{}}
         http {{ access_log off; {temporary} server {{
           listen 127.0.0.1:{port} ssl; ssl_certificate {identity.cert}; ssl_certificate_key {identity.key};

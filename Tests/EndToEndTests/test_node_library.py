@@ -16,8 +16,8 @@ from node import BINARY, Node, free_port, own_cluster, until
 from python_client import background
 from quick_start import assert_prints, blocks
 
-FILES = ["keys", "ranges", "faults", "streams", "sessions", "queues", "locks", "retries", "values", "watching", "sending",
-         "ingress"]
+FILES = ["keys", "ranges", "faults", "streams", "sessions", "queues", "locks", "retries", "values", "watching",
+         "sending", "ingress"]
 NODE_PATH = os.pathsep.join(filter(None, [os.environ.get("NODE_PATH"), "/usr/share/nodejs"]))
 
 

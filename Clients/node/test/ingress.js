@@ -39,5 +39,6 @@ test("an address that cannot work fails with the reason", async (t) => {
   await assert.rejects(client(t, { nodes: `http://${nodes}` }), /not an HTTP port/);
   await assert.rejects(client(t, { cluster: "another", timeout: 500 }), /another name/);
   assert.throws(() => new kvd.Client({ nodes: `http://${nodes}`, tls: true }), /Use https/);
-  assert.throws(() => new kvd.Client({ nodes: `http://ada:secret@${nodes}` }), ({ message }) => !/secret/.test(message));
+  const hidesPassword = ({ message }) => !message.includes("secret");
+  assert.throws(() => new kvd.Client({ nodes: `http://ada:secret@${nodes}` }), hidesPassword);
 });

@@ -39,8 +39,8 @@ const times = (count, action) => Promise.all(Array.from({ length: count }, (_, i
 const next = async (iterator) => (await iterator.next()).value;
 
 /** A TCP proxy to the node. `onReply(chunk, socket)` forwards what the node sends; replace it to inject faults. */
-async function proxy(t) {
-  const [host, port] = nodes.split(":");
+async function proxy(t, target = nodes) {
+  const [host, port] = target.split(":");
   const sockets = new Set();
   const control = {
     writes: 0,

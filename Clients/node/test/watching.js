@@ -3,6 +3,7 @@
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
+const { startServer } = require("kvd-client/testing");
 const { client, collect, kvd, newMap, next, program, proxy, times, unique, until } = require("./support");
 
 /** The events up to and including `synced`. */
@@ -76,8 +77,11 @@ test("a replica is stale after a suspension, until its owners have confirmed it"
 });
 
 test("a reply from before a suspension does not make a replica current", async (t) => {
-  const link = await proxy(t);
-  const map = await newMap(t);
+  // With one core, a single reply covers all partitions.
+  const server = await startServer();
+  t.after(() => server.stop());
+  const link = await proxy(t, server.nodes);
+  const map = (await server.connect()).map(unique());
   const replica = await (await client(t, link.options)).map(map.name).replica();
   const [forward, held] = [link.onReply, []];
   link.onReply = (...reply) => held.push(reply);
