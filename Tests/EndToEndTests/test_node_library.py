@@ -12,11 +12,12 @@ import xxhash
 import kvd
 from certificates import Authority
 from drivers import DRIVERS, NODE_LIBRARY, Driver, Failure, LocalCluster, address, build_node_library
-from node import Node, free_port, own_cluster, until
+from node import BINARY, Node, free_port, own_cluster, until
 from python_client import background
 from quick_start import assert_prints, blocks
 
-FILES = ["keys", "ranges", "faults", "streams", "sessions", "queues", "locks"]
+FILES = ["keys", "ranges", "faults", "streams", "sessions", "queues", "locks", "retries", "values", "watching",
+         "sending", "ingress"]
 NODE_PATH = os.pathsep.join(filter(None, [os.environ.get("NODE_PATH"), "/usr/share/nodejs"]))
 
 
@@ -26,9 +27,9 @@ def run_node(*arguments, input=None, **environment):
                           timeout=100, env={**os.environ, "NODE_PATH": NODE_PATH, **environment})
 
 
-def run_tests(file, node, **environment):
+def run_tests(file, node):
     done = run_node(f"test/{file}.js", KVD_PEER=address(node.peer_address), KVD_HTTP=address(node.address),
-                    **environment)
+                    KVD_BINARY=str(BINARY))
     assert done.returncode == 0 and re.search(r"^# pass [1-9]", done.stdout, re.MULTILINE), done.stdout + done.stderr
 
 
@@ -39,7 +40,7 @@ def lone():
     node.stop()
 
 
-@pytest.mark.parametrize("file", [*FILES, pytest.param("load", marks=pytest.mark.extended)])
+@pytest.mark.parametrize("file", [*FILES, "fixture", pytest.param("load", marks=pytest.mark.extended)])
 def test_on_one_node(lone, file):
     run_tests(file, lone)
 
@@ -51,20 +52,29 @@ def test_on_three_nodes():
             run_tests(file, cluster.nodes[0])
 
 
-def test_sessions_with_express(lone):
-    if run_node("-e", 'require("express"), require("express-session")').returncode != 0:
-        pytest.skip("express-session is not in NODE_PATH, and Debian has no package of it")
-    run_tests("sessions", lone, KVD_EXPRESS="1")
-
-
-def test_the_examples_of_the_manual_print_what_they_say(lone, tmp_path):
+@pytest.fixture
+def app(tmp_path):
+    """The path of a program that can import the library."""
     build_node_library()
     (tmp_path / "node_modules").mkdir()
     (tmp_path / "node_modules/kvd-client").symlink_to(NODE_LIBRARY)
-    first, streams, queues, handlers, _ = blocks("docs/node.md", "js")
+    return tmp_path / "app.mjs"
+
+
+def test_the_examples_of_the_manual_print_what_they_say(lone, app):
+    first, streams, queues, handlers, _, testing = blocks("docs/node.md", "js")
     program = (first.replace("{ connect }", "{ connect, RefusedError }").replace("await kv.close();", "")
-               + streams + "while (!live.isStale) await users.get('42');" + queues + handlers)
-    assert_prints(program, "node", tmp_path / "app.mjs", lone)
+               + streams + "while (live.get('42').name === 'Ada') await users.get('42');"
+               + queues + handlers + testing)
+    assert_prints(program, "node", app, lone, env={**os.environ, "KVD_BINARY": str(BINARY)})
+
+
+def test_the_guide_for_users_of_fero_prints_what_it_says(app):
+    node = Node("--cores", "1", "--discovery", "off", memory="128MiB")
+    try:
+        assert_prints("".join(blocks("docs/client-fero.md", "js")), "node", app, node)
+    finally:
+        node.stop()
 
 
 def test_a_python_worker_gets_the_json_values_that_node_sends(lone, space):
