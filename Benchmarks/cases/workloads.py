@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from harness import clusters, replay, scripted
-from harness.load import MILLION, Load, fill, overwrite
+from harness.load import MILLION, fill, overwrite
 
 from .defaults import EIGHT, GET, PUT, VALKEY, Case, Comparison, replayed
 
@@ -97,7 +97,8 @@ def ycsb(comparison: Comparison) -> None:
 
     prepare(comparison, 100_000, YCSB_RECORD)
     for letter, reads in (("A", 50), ("B", 95), ("C", 100)):
-        comparison.load(f"YCSB {letter}", Load("mixed", value=YCSB_RECORD, distribution="zipf", reads=reads, warmup="0s"))
+        load = GET.but(workload="mixed", value=YCSB_RECORD, distribution="zipf", reads=reads)
+        comparison.load(f"YCSB {letter}", load)
         comparison.require(EIGHT, VALKEY, 1.2)
     generator = random.Random(1)
     ranks, records = zipf(comparison.keys, generator), dict.fromkeys(comparison.servers, comparison.keys)
@@ -151,7 +152,8 @@ CASES = [
     Case("values-10k", "Values of 10 kB on three nodes", PAIR, partial(larger_values, 20_000, 10_000, 1.0)),
     Case("edits", "Edits of large values on three nodes", KVD, edits),
     Case("ycsb", "YCSB on three nodes", PAIR, ycsb),
-    Case("replicated-batch", "Batches on three nodes, per key", PAIR, partial(replayed, "batch of 100", replay.batch, 1.2)),
+    Case("replicated-batch", "Batches on three nodes, per key", PAIR,
+         partial(replayed, "batch of 100", replay.batch, 1.2)),
     Case("light-load", "Light load on three nodes", WITH_BASELINE, light_load),
     sizes_case("six-nodes", 3, 6),
     sizes_case("thirty-nodes", 3, 12, 30),

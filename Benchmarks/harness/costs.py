@@ -37,7 +37,8 @@ def cost(server: Any, run: Callable[[], int]) -> Cost:
     def counters() -> list[int]:
         status = "".join((thread / "status").read_text() for thread in threads)
         segments, octets = _counter("snmp", "Tcp", "OutSegs"), _counter("netstat", "IpExt", "OutOctets")
-        return [segments, octets - HEADER_BYTES * segments, sum(map(int, re.findall(r"ctxt_switches:\s+(\d+)", status))),
+        switches = sum(map(int, re.findall(r"ctxt_switches:\s+(\d+)", status)))
+        return [segments, octets - HEADER_BYTES * segments, switches,
                 *(int((thread / "schedstat").read_text().split()[0]) for thread in threads)]
 
     before = counters()

@@ -35,7 +35,8 @@ def encode(keys, values=()):
 
 def batch(client, query, keys, values=(), headers=None):
     """The statuses, codes, revisions and bodies of a binary batch."""
-    response = client.call("POST", f"/v1/batch?{query}", encode(keys, values), {"Content-Type": BINARY, **(headers or {})})
+    headers = {"Content-Type": BINARY, **(headers or {})}
+    response = client.call("POST", f"/v1/batch?{query}", encode(keys, values), headers)
     assert (response.status, response.header("content-type")) == (200, BINARY), response.body
     body, count = streams.BytesIO(response.body), len(keys)
     assert body.read(4) == struct.pack(">I", count)
@@ -90,7 +91,8 @@ def test_binary_batches_keep_all_bytes(nodes, map_path, space, session, count, m
     for key in keys[-1:]:
         stored = nodes[0].call("GET", f"{map_path}/{quote(key)}")
         assert stored.header("content-type") == "image/x-test" and stored.header("kvd-ttl")
-    assert batch(nodes[1], f"op=delete&map={space}", [b"", b"\xff", b"none", *keys])[0] == [400, 400, 404] + [204] * count
+    deleted = batch(nodes[1], f"op=delete&map={space}", [b"", b"\xff", b"none", *keys])[0]
+    assert deleted == [400, 400, 404] + [204] * count
 
 
 def test_a_malformed_binary_batch_changes_nothing(nodes, map_path, space):
@@ -107,7 +109,8 @@ def test_a_key_in_the_query_is_not_normalized(nodes, map_path, size):
     key = "../a//b%2F &+é"
     target = f"{map_path}/_?key={quote(key, safe='')}"
     assert nodes[0].call("PUT", f"{target}&w=all", b"v" * size).status == 201
-    assert nodes[1].call("GET", target).body == nodes[2].call("GET", f"{map_path}/{quote(key, safe='')}").body == b"v" * size
+    assert nodes[1].call("GET", target).body == b"v" * size
+    assert nodes[2].call("GET", f"{map_path}/{quote(key, safe='')}").body == b"v" * size
     nodes[0].call("GET", f"{map_path}/_").problem(404)
     for wrong in "other?key=a", "_?key=", "_?key=%ff", "_?key=a&key=b":
         nodes[0].call("PUT", f"{map_path}/{wrong}", b"").problem(400)
