@@ -1,6 +1,7 @@
 """Workers serve requests for keys over HTTP and through KVClient, while workers and nodes fail."""
 
 import itertools
+import json
 import os
 import signal
 import subprocess
@@ -125,6 +126,15 @@ def test_each_request_counts_once_though_a_node_is_killed(nodes, workers):
         lasts(3)
 
     count_once(nodes, 20, 1000, disturb)
+
+
+def test_the_fallback_gets_the_types_that_have_no_worker(nodes):
+    address = nodes[0].url
+    with ThreadPoolExecutor(1) as pool:
+        worker = pool.submit(ask, "GET", nodes[1].url, "/v1/maps/mixed?handle=kvd.any&wait=20s")
+        until(lambda: ask("POST", address, "/v1/maps/mixed/k?send=greet&answer=ack", b"a\nb")[0] == 202, "it is taken")
+        assert json.loads(worker.result()[1])["body"] == "greet\na\nb"
+    assert ask("POST", address, "/v1/maps/other/k?send=greet", b"")[0] == 503
 
 
 def test_swift_programs_serve_requests_beside_others(programs, nodes, workers):

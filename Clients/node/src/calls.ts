@@ -18,8 +18,6 @@ export interface DispatchOptions extends CallOptions {
   isBackground?: boolean;
   /** Gets a reply that arrives after the call was aborted. */
   onLateReply?: (reply: Reply) => void;
-  /** May change an operation that no node has applied. Returns true to retry it without a delay. */
-  onNotApplied?: (operation: Operation) => boolean;
 }
 
 export interface Results<T> {

@@ -264,8 +264,7 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
       operation.call!.reason = { message, code };
       // A new key has a higher floor, which frees memory.
       if (code === "results-full" && !operation.mayBeApplied) this.sessions.release(operation);
-      if (!operation.mayBeApplied && operation.call!.options.onNotApplied?.(operation)) this.retry(operation);
-      else this.retryLater(operation);
+      this.retryLater(operation);
     } else if (status === 400 && operation.minimum !== undefined) {
       // The map has a mode that puts the key into another partition. The owner has all writes.
       this.retry(operation.with({ read: LINEARIZABLE }));

@@ -5,9 +5,12 @@ import type { KVMap } from "./map";
 import { checkInteger, checkOptions, Code, encodeRange, Operation } from "./operation";
 import { found, poll, sharedController } from "./polling";
 import { readRecords, Reply } from "./reply";
-import { ANY_TYPE, decodeMessage } from "./sending";
+import { decodeMessage } from "./sending";
 import { onAbort } from "./signals";
 import { bytesOf, EMPTY, headBound, Writer } from "./writer";
+
+/** Its workers get the requests of types that have none, with the type as the first line of the body. */
+const ANY_TYPE = "kvd.any";
 
 /** A request for a key. Its changes apply only if the handler returns, and the key has not changed meanwhile. */
 export interface Request<T, Body> {
@@ -152,7 +155,6 @@ export function serveRequests<T, Body>(
   const { codec = json } = options;
   return serve(map, type ?? ANY_TYPE, options, async ({ key, body, value: stored }) => {
     const typeEnd = type === undefined ? body.indexOf("\n") : -1;
-    if (type === undefined && typeEnd < 0) throw new RefusedError(400, "The first line of the body must be the type.");
     const value = stored && decode(map.codec, key, stored);
     // Comparing encodings also finds changes that were made in place.
     const before = Buffer.from(bytesOf(content(map.codec, value)));

@@ -1,7 +1,5 @@
 // Requests for workers.
 
-import { performance } from "node:perf_hooks";
-import type { DispatchOptions } from "./calls";
 import { Codec, decode, json, text } from "./codecs";
 import type { Dispatcher } from "./dispatcher";
 import { Fifo } from "./fifo";
@@ -10,7 +8,7 @@ import { checkOptions, checkText, Code, encodeRange, Operation, WRITE_OPTIONS } 
 import type { WriteOptions } from "./options";
 import { found } from "./polling";
 import type { Reply } from "./reply";
-import { bytesOf, EMPTY } from "./writer";
+import { EMPTY } from "./writer";
 
 export interface SendOptions extends WriteOptions {
   /**
@@ -24,18 +22,11 @@ export interface SendOptions extends WriteOptions {
   codec?: Codec<any>;
 }
 
-/** @internal Nodes queue requests by type. Handlers for all types serve this one, whose first line is the real type. */
-export const ANY_TYPE = "kvd.any";
 const SEND_OPTIONS = [...WRITE_OPTIONS, "answer", "codec"];
 const MAX_UNANSWERED = 4096;
-/** Milliseconds for which a type goes straight to the handlers for all types, and how many types are remembered. */
-const FALLBACK_TIME = 1000;
-const MAX_FALLBACKS = 1024;
 
-/** What a client remembers about its requests. */
+/** Bounds the requests of a client that nobody waits for. */
 class Sender {
-  /** By map and type, until when it counts as having no handler of its own. */
-  readonly fallbacks = new Map<string, number>();
   private unanswered = 0;
   private readonly waiting = new Fifo<() => void>();
 
@@ -64,29 +55,6 @@ function withBody(operation: Operation, codec: Codec<unknown>, body: unknown): O
   return isString ? operation.withValue(text, json.encode(body) as string) : operation.withValue(codec, body);
 }
 
-/** Addresses the request alternately to the handlers for its type, and to those for all types. */
-function alternate(operation: Operation, type: string, { fallbacks }: Sender): DispatchOptions["onNotApplied"] {
-  const { value, contentType } = operation;
-  const name = `${operation.map}/${type}`;
-  const toggle = (): void => {
-    if (operation.conditions!.pointer === ANY_TYPE) {
-      Object.assign(operation.withPointer(type), { value, contentType });
-    } else {
-      const body = Buffer.concat([Buffer.from(`${type}\n`), bytesOf(operation)]);
-      operation.withPointer(ANY_TYPE).withBytes(body).contentType = EMPTY;
-    }
-  };
-  if (fallbacks.size > 0 && (fallbacks.get(name) ?? 0) > performance.now()) toggle();
-  let refusals = 0;
-  return () => {
-    toggle();
-    if (fallbacks.size >= MAX_FALLBACKS) fallbacks.clear();
-    if (operation.conditions!.pointer === ANY_TYPE) fallbacks.set(name, performance.now() + FALLBACK_TIME);
-    else fallbacks.delete(name);
-    return ++refusals % 2 === 1;
-  };
-}
-
 /** @internal */
 export async function send<T, Result>(
   { dispatcher, id }: KVMap<T>,
@@ -103,10 +71,9 @@ export async function send<T, Result>(
   if (answer !== "reply") operation.with({ range: encodeRange(0, 1) });
   if (!senders.has(dispatcher)) senders.set(dispatcher, new Sender());
   const sender = senders.get(dispatcher)!;
-  const onNotApplied = type === ANY_TYPE ? undefined : alternate(operation, type, sender);
   const toResult = (reply: Reply): Result =>
     answer === "reply" ? decodeMessage(codec, key, found(reply).copy()) : (undefined as Result);
-  const request = dispatcher.call(() => operation, toResult, { signal, timeout, onNotApplied });
+  const request = dispatcher.call(() => operation, toResult, { signal, timeout });
   // A call that was not even submitted has failed already.
   if (answer !== "none" || operation.call === undefined) return await request;
   return (await sender.track(request)) as Result;

@@ -32,7 +32,7 @@ extension Core {
   ) -> OperationResult? {
     let key = operation.pointee.key
     let isCheck = operation.pointee.options.isChecked
-    let topic = JobTopic.check.withUnsafeBytes {
+    var topic = JobTopic.check.withUnsafeBytes {
       self.topic(key, type: isCheck ? $0 : operation.pointee.options.pointer)
     }
     if let problem = isCheck ? checkProblem(of: operation) : shard.formProblem(of: operation) {
@@ -40,6 +40,7 @@ extension Core {
     }
     if let refusal = refusalOfJob(operation) { return holdOrRefuse(refusal, operation, target) }
     if let known = knownResult(operation) { return give(known, operation, target) }
+    if !isCheck, !operations.jobs.hasWorkers(topic) { topic = topic.fallback }
     guard operations.jobs.hasWorkers(topic) else { return OperationResult(isCheck ? .noChecker : .noWorker) }
     guard operations.jobs.count < limits.jobs, operations.jobs.bytes + operation.pointee.body.count <= limits.jobBytes,
       // The other half is for the replies.
@@ -191,9 +192,7 @@ extension Core {
         partition: job.partition, epoch: shard.store.epoch(of: job.partition), offset: Offset(ticket))
       page.time = UInt32(clamping: deadline - now)
       var text = page.head
-      job.topic.type.withUnsafeBytes {
-        RecordHead.append(name: $0, key: sent.key, value: sent.value, sent.contentType, to: &text)
-      }
+      job.topic.append(OperationView(bytes.baseAddress!), to: &text)
       if let current { text += shard.turn.scratch.copyAsWritten(current) }
       return text
     }

@@ -6,6 +6,24 @@ package struct JobTopic: Hashable {
   /// The map's name without a mark; empty for "default".
   package let map: [UInt8]
   package let type: [UInt8]
+
+  /// The type whose workers get the requests of all types that have no workers.
+  private static let anyType: [UInt8] = Array("kvd.any".utf8)
+
+  var fallback: JobTopic { JobTopic(map: map, type: Self.anyType) }
+
+  /// Appends the record that a worker gets for a request. For the fallback, the body follows a line with its type.
+  func append(_ request: OperationView, to page: inout [UInt8]) {
+    let sent: RecordView = request.record
+    type.withUnsafeBytes { name in
+      guard type == Self.anyType, let sentType: UnsafeRawBufferPointer = request.pointer else {
+        return RecordHead.append(name: name, key: sent.key, value: sent.value, sent.contentType, to: &page)
+      }
+      ([UInt8](sentType) + [UInt8(ascii: "\n")] + sent.value).withUnsafeBytes {
+        RecordHead.append(name: name, key: sent.key, value: $0, RecordContentType(), to: &page)
+      }
+    }
+  }
 }
 
 /// Requests for this core's keys that workers are to serve, and which workers ask for some.
