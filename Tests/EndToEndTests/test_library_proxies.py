@@ -1,13 +1,17 @@
 """The libraries behind proxies that respond by themselves, or that are slow."""
 
+import asyncio
+import itertools
 import re
+import socket
+import subprocess
 
 import pytest
 
 import kvd
 from drivers import Driver
-from node import lasts, until
-from python_client import Proxy, background
+from node import free_port, lasts, until
+from python_client import Proxy, address, background
 
 
 def page(status):
@@ -60,7 +64,7 @@ def replace_response(proxy, marker, name):
     def on_request(data):
         if marker in data:
             proxy.on_response = on_response
-            return data.replace(b"wait=3s", b"wait=1ms")
+            return data.replace(b"wait=2s", b"wait=1ms")
         return data
 
     proxy.on_request = on_request
@@ -127,7 +131,8 @@ def test_a_replayed_write_without_its_revision_was_applied(node, space, connect)
         assert values.increment("n") == 1
         with pytest.raises(kvd.UnknownOutcomeError, match="was applied"):
             values.set("k", 1)
-        proxy.on_response = lambda data: data.replace(b'"etag":', b'"none":')
+        # The body of a binary batch of two deletions ends with their revisions, and two lengths of 0.
+        proxy.on_response = lambda data: data[:-40] + bytes(40) if b"kvd.batch" in data else data
         assert values.delete_many(["n", "k"]) == 2
 
 
@@ -140,6 +145,60 @@ def test_a_page_in_place_of_the_list_of_members_fails_no_call(node, space, conne
     with Proxy(node) as proxy:
         proxy.on_request = on_request
         assert connect(proxy.address).map(space).increment("n") == 1
+
+
+@pytest.mark.parametrize("cut_off_responses, requests", [(1, 2), (100, 3)])
+def test_a_read_of_a_cut_off_node_is_repeated_but_not_for_ever(node, space, connect, cut_off_responses, requests):
+    """A load balancer may choose another node for the next request."""
+    def mark(data):
+        if b"kvd.batch" in data and next(counts) < cut_off_responses:
+            # Of one result, these are the flag and the columns after it.
+            return data[:-23] + b"\2" + data[-22:]
+        if re.search(rb'ETag|"settings"', data) and next(counts) < cut_off_responses:
+            return data.replace(b"\r\nDate:", b"\r\nKvd-Stale: cut-off\r\nDate:")
+        return data
+
+    node.call("PUT", f"/v1/maps/{space}/k", "1")
+    for read in lambda: values.get("k"), lambda: values.get_many(["k"])["k"], lambda: values.count():
+        with Proxy(node) as proxy:
+            counts, proxy.on_response, values = itertools.count(), mark, connect(proxy.address).map(space)
+            assert read() == 1 and sum(space.encode() in data for data in proxy.requests) == requests
+
+
+def test_calls_are_not_pipelined_through_an_http_proxy(node, space):
+    async def main():
+        async with kvd.AsyncClient(proxy.address) as kv:
+            await asyncio.gather(*(kv.map(space).get(str(number)) for number in range(20)))
+
+    with Proxy(node) as proxy:
+        proxy.on_response = lambda data: data.replace(b"\r\nDate:", b"\r\nServer: proxy\r\nDate:")
+        asyncio.run(main())
+        assert max(data.count(b"GET ") for data in proxy.requests) == 1
+
+
+@pytest.mark.extended
+def test_keys_arrive_unchanged_through_nginx_under_a_path_prefix(node, space, connect, tmp_path):
+    def is_listening():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    port, keys = free_port(), ["plain", "_", ".", "..", "../other/k", "a//b", "/", "%2F", "a;b", "\\", "\0", "?&#+ é"]
+    (tmp_path / "nginx.conf").write_text(
+        "daemon off; master_process off; pid pid; events {} http { access_log off; client_body_temp_path body; "
+        f"server {{ listen 127.0.0.1:{port}; location /kv/ {{ proxy_pass {node.url}/; proxy_http_version 1.1; }} }} }}")
+    with subprocess.Popen(["nginx", "-p", tmp_path, "-e", "error.log", "-c", "nginx.conf"]) as nginx:
+        try:
+            until(is_listening, "nginx listens")
+            values = connect(f"http://127.0.0.1:{port}/kv/").map(space)
+            with values.replica() as replica:
+                for key in keys:
+                    values.set(key, key)
+                wanted = dict(zip(keys, keys))
+                assert dict(connect(address(node)).map(space).items()) == values.get_many(keys) == wanted
+                assert [values.get(key) for key in keys] == keys
+                until(lambda: replica == wanted, "the replica has all keys")
+        finally:
+            nginx.kill()
 
 
 @pytest.mark.extended

@@ -5,6 +5,7 @@ import os
 import re
 import signal
 import ssl
+import struct
 import subprocess
 import sys
 import threading
@@ -16,7 +17,7 @@ import kvd
 from certificates import Authority
 from kvd._blocking import Emit
 from kvd._http import Parser
-from node import ROOT, Node, free_port, lasts, own_cluster, until
+from node import ROOT, Node, free_port, own_cluster, until
 from python_client import Proxy, address, background, no_late_retries, three_nodes
 
 TOKEN = "0123456789abcdef0123"
@@ -32,6 +33,10 @@ def replace_once(pattern, replacement):
     """For a proxy: replaces the first chunk that contains `pattern`."""
     replacements = [replacement]
     return lambda data: replacements.pop() if pattern in data and replacements else data
+
+
+def last_read(proxy):
+    return [data for data in proxy.requests if data.startswith(b"GET /v1/maps")][-1]
 
 
 def response(status, body):
@@ -60,49 +65,10 @@ def test_a_write_whose_response_is_lost_is_applied_once(connect, proxy, space, f
     for call, result in [(lambda: values.increment("n"), 1), (lambda: kv.log(space).append("a"), 1),
                          (lambda: bool(values.set("k", 1, condition="absent")), True),
                          (lambda: values.delete_many(["k"]), 1), (lambda: values.take("n"), 1)]:
-        proxy.on_response = lambda data, once=[fault]: once.pop() if once and b"etag" in data.lower() else data
+        once = [fault]
+        proxy.on_response = lambda data: once.pop() if once and re.search(rb"ETag|kvd.batch", data) else data
         assert call() == result
     assert kv.log(space).append("b") == 2
-
-
-@pytest.mark.parametrize("target", ["key", "log", "atomic map"])
-def test_a_burst_of_writes_to_one_partition_is_applied_once(node, proxy, map_path, space, target):
-    """A node is only sure to remember a partition's last 256 results."""
-    def lose_responses(data):
-        if b"ETag" in data and is_losing[0]:
-            is_losing[0] = False
-            lasts(0.2)
-            sent.append(b"".join(proxy.requests).count(b"POST "))
-            proxy.disconnect()
-        return data
-
-    async def main():
-        async with kvd.AsyncClient(proxy.address, timeout=60) as kv:
-            values, log = kv.map(space), kv.log(space)
-            call = {"key": lambda _: values.increment("n"), "log": log.append,
-                    "atomic map": lambda number: values.increment(str(number))}[target]
-            return await asyncio.gather(*map(call, range(count)))
-
-    count, is_losing, sent, proxy.on_response = 600, [True], [], lose_responses
-    if target == "atomic map":
-        node.call("PUT", map_path, '{"mode":"atomic"}')
-    assert sorted(asyncio.run(main())) == ([1] * count if target == "atomic map" else list(range(1, count + 1)))
-    assert sent[0] <= 256
-
-
-def test_a_write_that_hangs_delays_only_those_of_its_key(connect, proxy, space):
-    values = connect(proxy.address, timeout=60).map(space)
-    proxy.on_request = lambda data: b"" if b"by=1000" in data else data
-    hanging = background(values.increment, "hot", 1000)
-    until(lambda: any(b"by=1000" in chunk for chunk in proxy.requests), "the write is sent")
-    assert [values.increment("other") for _ in range(300)][-1] == 300
-    with pytest.raises(kvd.UnavailableError, match="earlier write"):
-        for _ in range(256):
-            values.increment("hot", timeout=1)
-    proxy.restore()
-    waiting = background(values.increment, "hot")
-    proxy.disconnect()
-    assert hanging.result(10) < waiting.result(10)
 
 
 def test_errors_tell_not_applied_from_unknown(connect, proxy, space):
@@ -128,12 +94,22 @@ def test_a_refusal_after_a_lost_response_is_no_proof(connect, proxy, space):
         connect(proxy.address).map(space).set("k", 1)
 
 
-def test_a_bulk_write_that_was_applied_in_part_is_completed(connect, proxy, space):
-    proxy.on_response = replace_once(b'[{"status":201', response(
-        200, b'[{"status":201,"etag":"1-1-1"},{"status":503,"detail":"Not applied"}]'))
-    connect(proxy.address).map(space).set_many({"a": 1, "b": 2})
-    first, second = re.findall(rb"Idempotency-Key: \w+", b"".join(proxy.requests))
-    assert first == second
+def batch_response(*results):
+    """A binary batch with these statuses, revisions and values."""
+    statuses, revisions, values = zip(*results)
+    body = b"".join([struct.pack(f">I{len(results)}H", len(results), *statuses), b"\1" * len(results),
+                     bytes(len(results)), *(struct.pack(">IIQ", *each) for each in revisions),
+                     struct.pack(f">{len(results)}I", *map(len, values)), *values])
+    return response(200, body).replace(b"\r\n", b"\r\nContent-Type: application/vnd.kvd.batch\r\n", 1)
+
+
+@pytest.mark.parametrize("idempotent, counts, keys", [(True, [2, 2], 1), (False, [2, 1], 0)])
+def test_a_bulk_write_that_was_applied_in_part_is_completed(connect, proxy, space, idempotent, counts, keys):
+    proxy.on_response = replace_once(b"kvd.batch", batch_response((201, (1, 1, 1), b""), (503, (0, 0, 0), b"Busy")))
+    connect(proxy.address, idempotent=idempotent).map(space).set_many({"a": 1, "b": 2})
+    batches = [data.partition(b"\r\n\r\n")[2] for data in proxy.requests if data.startswith(b"POST")]
+    assert [int.from_bytes(body[:4], "big") for body in batches] == counts
+    assert len(set(re.findall(rb"Idempotency-Key: \S+", b"".join(proxy.requests)))) == keys
 
 
 def test_a_client_reads_its_writes_on_a_node_that_lags(connect, proxy, space):
@@ -141,13 +117,12 @@ def test_a_client_reads_its_writes_on_a_node_that_lags(connect, proxy, space):
     old, new = values.set("k", "old"), values.set("k", "new")
     with pytest.raises(kvd.RefusedError):
         values.get_at("k", "not a pointer")
-    assert values.get("k") == "new" and f"min-revision={new}".encode() in proxy.requests[-1]
-    for lagging in f'{{"status":200,"etag":"{old}","value":"0"}}', '{"status":404,"detail":"None"}':
-        proxy.on_response = replace_once(b'[{"status"', response(200, f"[{lagging}]".encode()))
+    assert values.get("k") == "new" and f"min-revision={new}".encode() in last_read(proxy)
+    for lagging in (200, old, b"0"), (404, (0, 0, 0), b""):
+        proxy.on_response = replace_once(b"kvd.batch", batch_response(lagging))
         assert values.get_many(["k"]) == {"k": "new"}
     values.delete("k")
-    proxy.on_response = replace_once(b'[{"status"', response(200, b'[{"status":200,"etag":"%s","value":"0"}]'
-                                                             % str(new).encode()))
+    proxy.on_response = replace_once(b"kvd.batch", batch_response((200, new, b"0")))
     assert values.get_many(["k"]) == {}
 
 
@@ -323,9 +298,7 @@ def test_a_client_stays_with_its_cluster(connect, start):
             proxy.disconnect()
             with pytest.raises(kvd.UnavailableError, match="another cluster"):
                 values.get("k", timeout=0.5)
-        # The periodic check of the node is what finds the new cluster.
-        following._core._refresh_at = 0
-        assert following.get("k") is following.get("k") is None and "min-revision" not in proxy.requests[-1].decode()
+        assert following.get("k") is following.get("k") is None and b"min-revision" not in last_read(proxy)
 
 
 def test_tokens_and_tls(connect, start, tmp_path):
@@ -445,19 +418,6 @@ def test_a_client_waits_for_a_node_that_is_starting(connect):
 
 
 @pytest.mark.extended
-def test_a_client_checks_its_node_as_soon_as_that_reports_being_cut_off(connect, proxy, space):
-    for read, marker, stale in [(lambda: values.get("k"), b"\r\nDate:", b"\r\nKvd-Stale: cut-off\r\nDate:"),
-                                (lambda: values.get_many(["k"]), b'"value":"' + b"1" * 19,
-                                 b'"stale":"cut-off","value":"1')]:
-        values = connect(proxy.address).map(space)
-        values.set("k", int("1" * 19))
-        proxy.requests.clear()
-        proxy.on_response = lambda data: data.replace(marker, stale)
-        until(lambda: read() and any(b"/v1/cluster" in chunk for chunk in proxy.requests), "the node is checked", 5)
-        proxy.restore()
-
-
-@pytest.mark.extended
 def test_requests_and_replicas_leave_a_node_that_is_paused(connect):
     with three_nodes() as nodes:
         # Each has a client of its own, so that no other call detects the failure for it.
@@ -476,7 +436,7 @@ def test_requests_and_replicas_leave_a_node_that_is_paused(connect):
 @pytest.mark.extended
 def test_a_slow_handler_is_not_taken_for_a_failed_node(connect, node, proxy, space):
     def handler(request):
-        until(lambda: any(b"/livez" in chunk for chunk in proxy.requests), "the sender probes the node")
+        until(lambda: any(b"/health" in chunk for chunk in proxy.requests), "the sender probes the node")
         return "done"
 
     with kvd.Client(address(node)) as worker:

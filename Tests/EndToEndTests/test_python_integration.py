@@ -2,17 +2,19 @@
 
 import asyncio
 import enum
-import itertools
-import json
+import inspect
+import os
 import socket
 import threading
+from collections.abc import AsyncGenerator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import kvd
-from kvd._bulk import Results
-from node import lasts, until
+import kvd.testing
+from kvd._clock import uptime
+from node import BINARY, lasts, until
 from python_client import Proxy, address, background
 
 
@@ -186,17 +188,6 @@ def test_the_loss_of_a_lock_does_not_hide_a_cancellation(kv, node, space):
         raise KeyboardInterrupt
 
 
-def test_the_fast_paths_for_the_results_of_a_batch_agree_with_json():
-    found = {"status": 200, "etag": "1-2-3", "value": "value"}
-    forms = [found, {**found, "value": "x" * 2048}, {**found, "base64": True}, {"status": 404, "detail": "None."},
-             {"status": 200, "stale": "replica", **found}, {"status": 404, "stale": "replica", "detail": "None."}]
-    for items in itertools.product(forms, repeat=4):
-        results = Results(json.dumps(items, separators=(",", ":")), len(items), False)
-        assert list(results.tags) == [each.get("etag") for each in items]
-        assert not results.is_plain or results.texts == [each["value"] for each in items if "base64" not in each]
-        assert results.is_plain or items != (found,) * 4
-
-
 def test_a_lock_is_freed_if_the_start_of_its_renewal_is_interrupted(kv, space, monkeypatch):
     """Starting a thread waits, so that is where a signal or a timeout of gevent is likely to strike."""
     def start(thread):
@@ -205,7 +196,120 @@ def test_a_lock_is_freed_if_the_start_of_its_renewal_is_interrupted(kv, space, m
         raise KeyboardInterrupt
 
     locks = kv.map(space)
+    assert not locks.contains("door")
     monkeypatch.setattr(threading.Thread, "start", start)
     with pytest.raises(KeyboardInterrupt):
         locks.lock("door", ttl=600).acquire()
     until(lambda: not locks.contains("door"), "the lock is free")
+
+
+def test_signatures_show_the_results_of_the_public_methods():
+    for kind, iterator in (kvd.Map, Iterator[str]), (kvd.AsyncMap, AsyncGenerator[str, None]):
+        assert inspect.signature(kind.set).return_annotation is kvd.Revision
+        assert list(inspect.signature(kind.set).parameters)[:4] == ["self", "key", "value", "ttl"]
+        assert inspect.signature(kind.keys).return_annotation == iterator
+        assert inspect.iscoroutinefunction(kind.get) == (kind is kvd.AsyncMap) and kind.get.__doc__
+
+
+def test_test_servers_are_private_and_stop(monkeypatch, tmp_path):
+    monkeypatch.setenv("KVD_BINARY", str(BINARY))
+    monkeypatch.setenv("KVD_DATA_DIR", str(tmp_path))
+    with kvd.testing.Server() as first, kvd.testing.Server() as second:
+        with first.client() as one, second.client() as other:
+            assert one.map().increment("n") == other.map().increment("n") == 1
+    assert not os.listdir(tmp_path)
+    with pytest.raises(kvd.UnavailableError):
+        first.client(timeout=0.1).map().get("n")
+    with pytest.raises(RuntimeError, match="--wrong"):
+        kvd.testing.Server(options=["--wrong"])
+    with pytest.raises(FileNotFoundError, match="KVD_BINARY"):
+        kvd.testing.Server(tmp_path / "none")
+
+
+def test_calls_and_connections_are_reported(connect, node, space):
+    events, calls = [], []
+    with Proxy(node) as proxy:
+        kv = connect(proxy.address, on_event=events.append, on_call=lambda call: calls.append(call) or 1 / 0)
+        kv.map(space).set("k", 1)
+        assert kv.metrics() == kvd.Metrics(requests=1, retries=0, connections=1)
+        proxy.on_response = lambda data: proxy.restore()
+        with pytest.raises(kvd.ConditionFailedError):
+            kv.map(space).set("k", 1, condition="absent")
+        assert [(each.operation, each.outcome) for each in calls] == [("set", "done"), ("set", "refused")]
+        until(lambda: len(events) == 3, "the client has reported the new connection")
+        assert [(each.kind, each.address) for each in events] == [
+            (kind, proxy.address) for kind in ("connect", "disconnect", "connect")]
+        assert kv.metrics().retries == 1
+
+
+@pytest.mark.parametrize("by_handler", [False, True])
+def test_closing_a_client_finishes_the_requests_that_it_is_serving(connect, kv, node, space, by_handler):
+    def handler(request):
+        started.set()
+        if by_handler:
+            worker.close()
+        until(lambda: worker._core.jobs.is_draining, "the client is being closed")
+        return values.increment("served")
+
+    started = threading.Event()
+    with kvd.Client(address(node)) as worker:
+        serving = background((values := worker.map(space)).handle, "t", handler, concurrency=2)
+        reply = background(kv.map(space).send, "k", "t", timeout=8)
+        assert started.wait(10) and (not by_handler or serving.result(10) is None)
+    assert reply.result(10) == 1
+
+
+def test_a_cancelled_worker_finishes_the_request_that_it_is_serving(node, space):
+    async def main():
+        async def handler(request):
+            worker.cancel()
+            await asyncio.wait([worker])
+            await asyncio.sleep(0.01)
+            return "served"
+
+        async with kvd.AsyncClient(address(node)) as sender:
+            async with kvd.AsyncClient(address(node)) as kv:
+                worker = asyncio.create_task(kv.map(space).handle("t", handler))
+                reply = asyncio.create_task(sender.map(space).send("k", "t", timeout=8))
+                await asyncio.wait([worker])
+            return await reply
+
+    assert asyncio.run(main()) == "served"
+
+
+def test_a_replica_is_stale_after_a_suspension_until_it_has_reconnected(connect, node, space, monkeypatch):
+    with Proxy(node) as proxy:
+        replica = connect(proxy.address).map(space).replica()
+        # As a NAT does that has forgotten the connection.
+        proxy.on_response = lambda data: b"" if b"event:" in data else data
+        node.call("PUT", f"/v1/maps/{space}/k", "1")
+        assert not replica.is_stale
+        monkeypatch.setattr("kvd._watch.uptime", lambda: uptime() + 60)
+        assert replica.is_stale
+        until(lambda: sum(b"/v1/watch" in data for data in proxy.requests) > 1, "the replica reconnects")
+        assert replica.is_stale
+        proxy.restore()
+        proxy.disconnect()
+        until(lambda: not replica.is_stale, "the replica catches up")
+        assert replica == {"k": 1}
+
+
+def test_the_timeout_of_a_replica_applies_to_its_progress(kv, node, space):
+    def slowly(data):
+        lasts(0.1)
+        return data
+
+    wanted = {str(number): "x" * 60_000 for number in range(24)}
+    kv.map(space).set_many(wanted)
+    with Proxy(node) as proxy, kvd.Client(proxy.address) as slow:
+        proxy.on_response = slowly
+        assert slow.map(space).replica(timeout=1.5) == wanted
+
+
+def test_stored_json_keeps_its_whitespace(kv, node, space, map_path):
+    text = b' {\r\n  "a": 1\n}\n'
+    for method, path in ("PUT", map_path + "/k"), ("POST", f"/v1/logs/{space}"):
+        node.call(method, path, text, {"Content-Type": "application/json"})
+    values = kv.map(space, kvd.BYTES)
+    assert values.replica()["k"] == next(values.changes()).value == text
+    assert next(kv.log(space, kvd.BYTES).messages()).value == text

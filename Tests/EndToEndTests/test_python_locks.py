@@ -1,11 +1,14 @@
 """Fair locks and computed values in the Python library, with both APIs."""
 
 import asyncio
+import gc
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import kvd
+from kvd._clock import uptime
 from node import lasts, until
 from python_client import Proxy, address, background
 
@@ -117,6 +120,61 @@ def test_one_caller_computes_and_another_takes_over_if_it_fails(kv, space, mode)
     assert len(calls) == 2 and values.entry("k").ttl > 30 and kv.map(space + ".locks").count() == 0
     with values.lock("door") as lock:
         assert lock.holder()
+
+
+def test_a_caller_whose_attempt_has_failed_does_not_hold_a_shared_lock(node, space):
+    async def lose(lock):
+        assert not await lock.acquire(timeout=0.01) and not lock.is_held
+        with pytest.raises(RuntimeError):
+            await lock.release()
+
+    async def main():
+        async with kvd.AsyncClient(address(node)) as kv:
+            async with kv.map(space).lock("door") as lock:
+                await asyncio.create_task(lose(lock))
+                assert not await lock.acquire(blocking=False) and lock.is_held
+            # Another task may acquire it for this one.
+            assert await asyncio.create_task(lock.acquire()) and lock.is_held
+            await lock.release()
+
+    asyncio.run(main())
+
+
+def test_a_dropped_lock_expires_unless_the_main_thread_holds_it(node, space):
+    with kvd.Client(address(node)) as kv, ThreadPoolExecutor(1) as pool:
+        locks = kv.map(space)
+        assert locks.lock("singleton", ttl=1.5).acquire()
+        assert pool.submit(lambda: locks.lock("dropped", ttl=1.5).acquire()).result()
+        gc.collect()
+        until(lambda: not locks.contains("dropped"), "the lock expires")
+        assert locks.contains("singleton")
+
+
+def test_a_lock_is_lost_while_the_machine_is_suspended(kv, space, monkeypatch):
+    lost = threading.Event()
+    lock = kv.map(space).lock("door", ttl=600, on_lost=lost.set)
+    assert lock.acquire() and lock.is_held
+    monkeypatch.setattr("kvd._lock.uptime", lambda: uptime() + 601)
+    assert not lock.is_held and lost.wait(10)
+
+
+def test_waiters_beyond_the_limit_share_connections_and_block_no_other_lock(node, space, monkeypatch):
+    async def work(locks):
+        async with locks.lock("door", ttl=600):
+            pass
+
+    async def main():
+        async with kvd.AsyncClient(proxy.address) as kv:
+            async with kv.map(space).lock("door"):
+                tasks = asyncio.gather(*(work(kv.map(space)) for _ in range(12)))
+                assert not await kv.map(space).lock("door").acquire(timeout=0.1)
+                assert await kv.map(space).lock("window").acquire(timeout=5)
+                assert sum(b"&wait=" in data for data in proxy.requests) <= 5
+            await asyncio.wait_for(tasks, 20)
+
+    monkeypatch.setattr("kvd._core.MAX_WAITING", 3)
+    with Proxy(node) as proxy:
+        asyncio.run(main())
 
 
 def test_a_cancelled_computation_frees_its_lock_and_a_newer_value_stays(node, space):

@@ -1,6 +1,5 @@
 """Ranges, counts, deletions and the end of a log in the Python library, with both APIs."""
 
-import re
 from typing import Any
 
 import pytest
@@ -67,10 +66,6 @@ def test_no_other_call_deletes_the_map(connect: Any, node: Node, space: str) -> 
                 assert not call(odd)
         with pytest.raises(TypeError):
             values.delete_map("prefix")
-        # A proxy that normalizes paths could remove the key. The node then refuses the parameter `timeout`.
-        proxy.on_request = lambda data: re.sub(rb"/%2E\?", b"?", data)
-        with pytest.raises(kvd.RefusedError):
-            values.delete(".")
         assert values.get("kept") == 1
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import inspect
+import re
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -181,3 +182,13 @@ class Proxy:
         self._shut(self._listener, *self._sockets)
         for each in self._listener, *self._sockets:
             each.close()
+
+
+def session_keys(proxy):
+    """The session, sequence number and floor of each request."""
+    found = re.findall(rb"Idempotency-Key: kvd~(.{12})(.{8})(.{8})\r", b"".join(proxy.requests))
+    return [(name, int(sequence, 16), int(floor, 16)) for name, sequence, floor in found]
+
+
+def lose_next_write(proxy):
+    proxy.on_response = lambda data: proxy.restore() if re.search(rb"ETag|kvd.batch", data) else data

@@ -8,6 +8,7 @@ from ._codec import BYTES, JSON, TEXT, Codec
 from ._errors import (
     ClosedError, ConditionFailedError, DecodeError, KVError, LockLostError, PartialError, RefusedError,
     UnavailableError, UnknownOutcomeError)
+from ._events import CallReport, Event, Metrics
 from ._handlers import Request, Write
 from ._log import Message
 from ._queue import DeadLetter, QueueStatus
@@ -16,8 +17,9 @@ from ._watch import Change, Gap, Replica
 
 __all__ = [
     "BYTES", "JSON", "TEXT", "AsyncClient", "AsyncJob", "AsyncLock", "AsyncLog", "AsyncMap", "AsyncQueue", "Bound",
-    "Change", "Client", "ClosedError", "Codec", "Concern", "Condition", "ConditionFailedError", "DeadLetter",
-    "DecodeError", "Delete", "Duration", "Entry", "Gap", "Get", "Increment", "Job", "KVError", "Lock", "LockLostError",
-    "Log", "Map", "Message", "Mode", "Order", "PartialError", "Queue", "QueueStatus", "ReadLevel", "RefusedError",
-    "Replica", "Request", "Revision", "Set", "Settings", "Stream", "UnavailableError", "UnknownOutcomeError", "Write",
+    "CallReport", "Change", "Client", "ClosedError", "Codec", "Concern", "Condition", "ConditionFailedError",
+    "DeadLetter", "DecodeError", "Delete", "Duration", "Entry", "Event", "Gap", "Get", "Increment", "Job", "KVError",
+    "Lock", "LockLostError", "Log", "Map", "Message", "Metrics", "Mode", "Order", "PartialError", "Queue",
+    "QueueStatus", "ReadLevel", "RefusedError", "Replica", "Request", "Revision", "Set", "Settings", "Stream",
+    "UnavailableError", "UnknownOutcomeError", "Write",
 ]

@@ -1,17 +1,20 @@
 """Atomic batches."""
 
+import dataclasses
 import json
 import operator
 from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, cast
 
-from ._codec import decode, dumps, embed_any, stored_bytes
-from ._core import check
-from ._effects import Op, operation
-from ._errors import refusal
+from ._call import Call, check
+from ._codec import content_type, decode, dumps, embed_any, stored_bytes
+from ._effects import Op
+from ._errors import DecodeError
 from ._http import is_batch
-from ._keys import KeyOperations
+from ._keys import KeyOperations, write_kind
+from ._methods import operation
+from ._recent import DELETED, parse_version
 from ._types import (
     Concern, Condition, Duration, Entry, Revision, check_key, concern_parameter, condition_field, format_duration)
 
@@ -20,7 +23,10 @@ V = TypeVar("V")
 
 @dataclass(frozen=True)
 class Get:
-    """Reads a key in an atomic batch. The result is an `Entry` without `ttl`, or None."""
+    """Reads a key in an atomic batch. The result is an `Entry` without `ttl`, or None.
+
+    Its revision is None if the batch itself wrote the value, and replaces it later.
+    """
 
     key: str
     _: KW_ONLY
@@ -29,7 +35,7 @@ class Get:
 
 @dataclass(frozen=True)
 class Set(Generic[V]):
-    """Stores a value in an atomic batch. The result is its revision."""
+    """Stores a value in an atomic batch. The result is its revision, or None if the batch writes the key again."""
 
     key: str
     value: V
@@ -60,6 +66,21 @@ class Increment:
     condition: Condition | None = None
 
 
+class _UndecodableEntry(Entry[Any]):
+    """Raises its error on access, since the writes of its batch have been applied."""
+
+    _error: DecodeError
+
+    def __init__(self, error: DecodeError, revision: Revision) -> None:
+        vars(self).update(_error=error, revision=revision, ttl=None)
+
+    def __getattr__(self, name: str) -> Any:
+        raise self._error if name == "value" else AttributeError(name)
+
+    def __repr__(self) -> str:
+        return f"<kvd.Entry {self.revision} that cannot be decoded>"
+
+
 class AtomicOperations(KeyOperations[V]):
     @operation
     def batch(self, operations: Sequence[Get | Set[V] | Delete | Increment], *, concern: Concern | None = None,
@@ -70,18 +91,21 @@ class AtomicOperations(KeyOperations[V]):
             return []
         is_write = not all(isinstance(each, Get) for each in operations)
         body = ("[" + ",".join(map(self._format, operations)) + "]").encode()
-        version = core.writes.version
-        deadline = core.deadline(timeout)
-        call = core.call(
-            "POST", "/v1/batch", "&atomic=true" + concern_parameter(concern), deadline,
-            f"atomic {self.name} {concern}", core.idempotency_key() if is_write else "", body, is_read=not is_write,
-            is_grouped=concern is None, expected=is_batch)
-        response = yield from self._in_window(None, 1, deadline, call) if is_write else call
+        count = core.writes.count
+        kind = dataclasses.replace(write_kind(concern), expected=is_batch, is_write=is_write)
+        call = Call(kind, "POST", "/v1/batch", "&atomic=true" + concern_parameter(concern), core.deadline(timeout),
+                    body=body)
+        if core.ring.partitions:
+            _, call.owner = core.ring.locate(self.name, operations[0].key, False)
+        response = yield from core.write(call) if is_write else core.call(call)
+        if response.status == 413 and is_write and core.is_idempotent and response.is_from_node:
+            # Nodes remember at most 4 KiB of results for an idempotency key, and return more only without one.
+            response = yield from core.write_with_key(dataclasses.replace(call, headers=""), "")
         pairs = list(zip(operations, json.loads(check(response).body)))
-        written = {each.key: result["etag"] + "!" * isinstance(each, Delete)
+        written = {each.key: parse_version(result["etag"]) + DELETED * isinstance(each, Delete)
                    for each, result in pairs if "etag" in result and not isinstance(each, Get)}
-        core.writes.record_many(self.name, written, written.values(), version)
-        return [self._result(each, result) for each, result in pairs]
+        core.writes.record_many(self.name, written, written.values(), count)
+        return [self._result(each, result, is_write) for each, result in pairs]
 
     def _format(self, each: Get | Set[V] | Delete | Increment) -> str:
         fields: dict[str, object] = {"map": self.name, "key": check_key(each.key)}
@@ -90,7 +114,8 @@ class AtomicOperations(KeyOperations[V]):
         if isinstance(each, (Set, Increment)) and each.ttl is not None:
             fields["ttl"] = format_duration(each.ttl)
         if isinstance(each, Set):
-            value = embed_any(self._codec, self._codec.encode(each.value))
+            data = self._codec.encode(each.value)
+            value = embed_any(content_type(self._codec, data), data)
             return f'{dumps(fields)[:-1]},"op":"put","value":{value}}}'
         if isinstance(each, Increment):
             numbers = {"by": each.by, "min": each.min, "max": each.max}
@@ -98,15 +123,19 @@ class AtomicOperations(KeyOperations[V]):
         fields["op"] = "incr" if isinstance(each, Increment) else "get" if isinstance(each, Get) else "delete"
         return dumps(fields)
 
-    def _result(self, each: Get | Set[V] | Delete | Increment, result: dict[str, Any]) -> Any:
+    def _result(self, each: Get | Set[V] | Delete | Increment, result: dict[str, Any], has_writes: bool) -> Any:
         if isinstance(each, Delete):
             return result["status"] != 404
         if isinstance(each, Increment):
             return int(result["value"])
         if result["status"] == 404:
             return None
-        if result["status"] >= 300:
-            raise refusal(result["status"], result["detail"])
-        revision = Revision.parse(result["etag"])
-        return Entry(decode(self._codec, stored_bytes(result), each.key), revision) if isinstance(each, Get) \
-            else revision
+        revision = cast(Revision, Revision.parse(result["etag"]) if "etag" in result else None)
+        if not isinstance(each, Get):
+            return revision
+        try:
+            return Entry(decode(self._codec, stored_bytes(result), each.key), revision)
+        except DecodeError as error:
+            if not has_writes:
+                raise
+            return _UndecodableEntry(error, revision)

@@ -8,6 +8,7 @@ any two statements, and must not leave other threads waiting.
 """
 
 import contextlib
+import contextvars
 import math
 import queue
 import threading
@@ -17,11 +18,12 @@ from time import monotonic
 from types import CoroutineType
 from typing import Any, TypeVar
 
-from ._cluster import TIMED_OUT, Address, logger
+from ._cluster import TIMED_OUT, Address
 from ._core import Core
 from ._effects import (
-    GROUP_REQUESTS, LONG_SILENCE, MAX_CONNECTIONS, MAX_IDLE, PROBE_INTERVAL, Emit, Failure, Invoke, Items, Op, Read,
-    Request, Sleep, group_size, probe)
+    GROUP_REQUESTS, LONG_SILENCE, MAX_IDLE, WATCH_INTERVAL, Emit, Failure, Invoke, Items, Op, Read, Request, Shield,
+    Sleep, group_size)
+from ._events import logger
 from ._http import ProtocolError, Response
 from ._sockets import Connection, Interruption, Scope, SilenceError, open_socket
 
@@ -68,7 +70,7 @@ class Lane:
         # The calls whose threads are exchanging a group.
         self.leaders: set[Call] = set()
 
-    def await_turn(self, call: Call, group: list[Call]) -> None:
+    def await_turn(self, call: Call, group: list[Call], limit: int) -> None:
         """Waits until another thread has finished the call, or this one has to send `group`, or the deadline."""
         wakeup = call.wakeup = queue.SimpleQueue()
         self.queue[call] = None
@@ -80,7 +82,7 @@ class Lane:
             now = monotonic()
             # An interrupted leader may not have removed itself.
             self.leaders.difference_update([other for other in self.leaders.copy() if other.request.deadline < now])
-            if len(self.leaders) < MAX_CONNECTIONS and now < call.request.deadline and call.claim(call):
+            if len(self.leaders) < limit and now < call.request.deadline and call.claim(call):
                 self.leaders.add(call)
                 self.queue.pop(call, None)
                 candidates = [call, *list(self.queue)[:GROUP_REQUESTS]]
@@ -120,9 +122,21 @@ class BlockingRuntime:
             connection.close()
         self._reset()
 
+    @property
+    def connections(self) -> int:
+        with self._root.lock:
+            return sum(connection.socket.fileno() >= 0 for connection in self._root.connections)
+
     def close(self) -> None:
         self._core.check_process()
-        self._core.is_closed = True
+        if not self._core.jobs.close_later(self._shut_down):
+            try:
+                self.run(self._core.jobs.drain())
+            finally:
+                self._shut_down()
+
+    def _shut_down(self) -> None:
+        self._core.close()
         self._root.cancel()
         self._close_idle(math.inf)
         with self._root.lock:
@@ -143,7 +157,7 @@ class BlockingRuntime:
         try:
             effect = next(operation)
             while not isinstance(effect, Emit):
-                if scope and scope.cancelled.is_set() and not self._core.is_closed:
+                if scope and scope.cancelled.is_set() and not self._core.is_closed and not isinstance(effect, Shield):
                     raise Cancelled
                 if isinstance(effect, Request):
                     effect = operation.send(self._request(effect, scope))
@@ -203,6 +217,8 @@ class BlockingRuntime:
                 result.close()
                 raise TypeError("A blocking client cannot call a coroutine function. Use AsyncClient.")
             return result
+        if isinstance(effect, Shield):
+            return contextvars.copy_context().run(self.run, effect.operation)
         ended: queue.SimpleQueue[BaseException | None] = queue.SimpleQueue()
         with contextlib.ExitStack() as stack:
             for operation in effect.operations:
@@ -220,13 +236,14 @@ class BlockingRuntime:
         name = request.address, request.lane
         lane = self._lanes.get(name) or self._add_lane(name)
         group: list[Call] = []
+        limit = self._core.cluster.connection_limit(request.address) if lane.leaders or lane.queue else 1
         try:
             # A race with another thread can only add a group.
-            if not lane.queue and len(lane.leaders) < (EAGER_GROUPS if request.is_grouped else MAX_CONNECTIONS):
+            if not lane.queue and len(lane.leaders) < (EAGER_GROUPS if request.is_grouped else limit):
                 group.append(call)
                 lane.leaders.add(call)
             else:
-                lane.await_turn(call, group)
+                lane.await_turn(call, group, limit)
             if group:
                 self._exchange(group, scope if len(group) == 1 else None)
             return call.result or Failure(TIMED_OUT, not call.claim(call))
@@ -258,7 +275,7 @@ class BlockingRuntime:
             connection.send(data, silence, first.deadline)
             while count < len(group):
                 for response in (connection.receive(silence, first.deadline) if silence <= LONG_SILENCE
-                                 else self._receive_with_probes(connection, silence, first.deadline)):
+                                 else self._receive_watching(connection, silence, first.deadline)):
                     if count == len(group):
                         raise ProtocolError("A response arrived without a request.")
                     group[count].finish(response)
@@ -281,37 +298,31 @@ class BlockingRuntime:
             if connection:
                 connection.close()
 
-    def _receive_with_probes(self, connection: Connection, silence: float, deadline: float) -> list[Response]:
-        address, began = connection.address, monotonic()
+    def _receive_watching(self, connection: Connection, silence: float, deadline: float) -> list[Response]:
+        began = monotonic()
         deadline = min(deadline, began + silence)
-        while address.probe_failed_at < began:
+        while True:
             try:
-                return connection.receive(PROBE_INTERVAL, deadline)
+                return connection.receive(WATCH_INTERVAL, deadline)
             except SilenceError:
-                if (now := monotonic()) >= deadline:
+                if monotonic() >= deadline or self._core.monitor.is_lost(connection.address, began):
                     raise
-            request = probe(address, now)
-            if request and request.deadline < deadline and isinstance(self._request(request, None), Failure):
-                address.probe_failed_at = monotonic()
-        # The response may have arrived during the probe.
-        return connection.receive(0.001, deadline)
 
     def _read(self, effect: Read, scope: Scope | None) -> bytes | Failure:
         connection = effect.subscription
         assert isinstance(connection, Connection)
-        began = monotonic()
         try:
             if connection.process is not self._core.process:
-                return Failure("The process has forked.", True)
+                return Failure("The process has forked.", False)
             while not (data := connection.parser.take_chunks()):
                 if not connection.parser.is_in_body:
                     raise ProtocolError("The node ended the stream.")
-                self._receive_with_probes(connection, effect.silence, effect.deadline)
+                connection.receive(effect.seconds, math.inf)
             return data
+        except SilenceError:
+            return b""
         except OSError as error:
-            if not (scope or self._root).cancelled.is_set():
-                self._core.cluster.fail(connection.address, began, str(error))
-            return Failure(str(error), True)
+            return Failure(str(error), not (scope or self._root).cancelled.is_set())
 
     def _borrow(self, address: Address, now: float) -> Connection | None:
         idle = self._idle.get(address)
@@ -339,7 +350,7 @@ class BlockingRuntime:
         if connection.parser.is_closing or self._core.is_closed or scope and scope.cancelled.is_set():
             return False
         idle = self._idle.get(connection.address) or self._idle.setdefault(connection.address, [])
-        if len(idle) >= MAX_CONNECTIONS:
+        if idle and len(idle) >= self._core.cluster.connection_limit(connection.address):
             return False
         connection.idle_since = now = monotonic()
         idle.append(connection)
@@ -352,16 +363,16 @@ class BlockingRuntime:
         core = self._core
         if core.is_closed:
             raise ProtocolError("The client is closed.")
-        sock = open_socket(address, deadline)
-        if core.tls:
-            sock = core.tls.wrap_socket(sock, server_hostname=core.server_name(address.host, address.is_configured))
+        sock, host = open_socket(address, deadline)
         connection = Connection(sock, address, core.process)
         try:
             self._root.add(connection)
+            if core.tls:
+                connection.start_tls(core.tls, core.server_name(address.host, address.is_configured), deadline)
             connection.send(address.greeting, address.connect_timeout, deadline)
             while not (responses := connection.receive(address.connect_timeout, deadline)):
                 pass
-            if reason := core.cluster.admit(address, responses[0]):
+            if reason := core.cluster.admit(address, host, responses[0]):
                 raise ProtocolError(reason)
         except BaseException:
             connection.close()

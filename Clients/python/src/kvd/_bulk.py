@@ -1,33 +1,40 @@
 """Reads and writes of many keys at once."""
 
-import json
-import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import contextlib
+import dataclasses
+from collections.abc import Iterable, Mapping, Sequence
 from time import monotonic
-from typing import Any, TypeVar, cast
+from typing import TypeVar
 
-from ._codec import TEXT, content_type, decode, embed_any, quote_json, stored_bytes
-from ._core import FIRST_ATTEMPT, RETRYABLE, backoff, check, is_before
-from ._effects import Op, operation
-from ._errors import KVError, PartialError, UnavailableError, UnknownOutcomeError, refusal
-from ._http import is_batch
-from ._keys import JOB_TIME, KeyOperations
+from ._batch import NO_VERSION, Batch, Results
+from ._call import JOB_TIME, RETRYABLE, Call, Kind, check
+from ._cluster import TIMED_RESULTS_VERSION
+from ._codec import JSON_TYPE, TEXT_STARTS, TEXT_TYPE, content_type, decode
+from ._effects import Op, backoff
+from ._errors import KVError, PartialError, UnavailableError, UnknownOutcomeError
+from ._http import BINARY_BATCH, Response, is_batch, is_binary_batch
+from ._keys import KeyOperations
+from ._methods import operation
+from ._recent import DELETED, is_before
 from ._types import (
     Concern, Duration, ReadLevel, check_key, concern_parameter, format_duration, parameter, ttl_parameters)
 
 V = TypeVar("V")
-Result = dict[str, Any]
 
-# A batch with an idempotency key may have 256 writes in one partition, and an atomic map has only one.
+# A batch with an ordinary idempotency key may have 256 writes in one partition, and an atomic map has only one.
 MAX_WRITES = 256
 MAX_READS = 1000
-# Half of `limits.batchBody`.
-MAX_BATCH_BYTES = 512 << 10
 # Longer values are written with a request of their own.
 MAX_BATCHED_VALUE = 64 << 10
-_WRITTEN = re.compile(r'"status":20[014],"etag":"([^"]*)"')
-_FOUND = re.compile(r'"etag":"([^"]*)",(?:"stale":"[^"]*",)?"value":"([^"]*)"(?!,"base64")')
-_ESCAPED = bytes(range(32)) + b'"\\'
+_WRITTEN = frozenset((200, 201, 204))
+
+
+def _is_any_batch(response: Response) -> bool:
+    return is_binary_batch(response) or is_batch(response)
+
+
+_READ = Kind("batch read", _is_any_batch)
+_WRITE = Kind("batch write", _is_any_batch, is_write=True)
 
 
 def _key_list(keys: Iterable[str]) -> list[str]:
@@ -37,212 +44,190 @@ def _key_list(keys: Iterable[str]) -> list[str]:
     if not all(keys) or not set(map(type, keys)) <= {str}:
         for key in keys:
             check_key(key)
+    # An error for a lone surrogate must not come after some keys have been written.
+    "".join(keys).encode()
     return keys
 
 
-def _need_no_escapes(texts: list[Any]) -> bool:
-    """Whether all are short strings that JSON represents as they are. This is faster than escaping each."""
-    if set(map(type, texts)) != {str} or max(map(len, texts)) > MAX_BATCHED_VALUE:
-        return False
-    return _is_verbatim("".join(texts))
-
-
-def _is_verbatim(text: str) -> bool:
-    data = text.encode()
-    return len(data.translate(None, _ESCAPED)) == len(data)
-
-
-def _batches(head: str, tails: list[str], limit: int, start: int = 0, end: str = "}"
-             ) -> Iterator[tuple[int, int, bytes]]:
-    """Yields request bodies, each with its range. An operation consists of `head`, its tail and `end`."""
-    for index in range(0, len(tails), limit):
-        some = tails[index:index + limit]
-        body = f"[{head}{(end + ',' + head).join(some)}{end}]".encode()
-        if len(body) > MAX_BATCH_BYTES and len(some) > 1:
-            yield from _batches(head, some, (len(some) + 1) // 2, start + index, end)
-        else:
-            yield start + index, start + index + len(some), body
-
-
-def _key_batches(head: str, keys: list[str], limit: int) -> Iterator[tuple[int, int, bytes]]:
-    if _is_verbatim("".join(keys)):
-        return _batches(head + '"', keys, limit, end='"}')
-    return _batches(head, list(map(quote_json, keys)), limit)
-
-
-def _scan_reads(text: str, count: int) -> tuple[list[str], list[str]]:
-    """Returns the revisions and values, or fewer than `count` unless all results are plain. `text` has no escapes."""
-    if text.find('"stale"', 0, 2048) >= 0:
-        parts = _FOUND.split(text)
-        return parts[1::3], parts[2::3]
-    # Each result has five strings. Any other form puts a name or a revision where "value" is expected.
-    parts = text.split('"')
-    is_plain = len(parts) == 10 * count + 1 and parts[7::10].count("value") == count
-    return (parts[5::10], parts[9::10]) if is_plain else ([], [])
-
-
-def _error(result: Result) -> KVError:
-    status, reason = result["status"], result.get("detail", "")
-    if "handler" in result:
-        return refusal(status, reason)
-    if status == 504:
-        return UnknownOutcomeError(reason)
-    return UnavailableError(reason) if status in RETRYABLE else refusal(status, reason)
-
-
-class Results:
-    """The results of a batch. If all are plain successes, splitting the text takes half the time of parsing it."""
-
-    def __init__(self, text: str, count: int, is_write: bool) -> None:
-        tags: list[str] = []
-        self.texts: list[str] = []
-        if "\\" not in text:
-            tags, self.texts = (_WRITTEN.findall(text), []) if is_write else _scan_reads(text, count)
-        self.is_plain = len(tags) == count
-        self.items: list[Result] = [] if self.is_plain else json.loads(text)
-        self.tags: Sequence[str | None] = tags if self.is_plain else [each.get("etag") for each in self.items]
-        self._text = text
-
-    def parse(self) -> list[Result]:
-        self.items = self.items or json.loads(self._text)
-        return self.items
-
-
 class BulkOperations(KeyOperations[V]):
-    def _execute(self, body: bytes, count: int, query: str, deadline: float, is_write: bool) -> Op[Results]:
+    def _exchange(self, batch: Batch, call: Call, is_binary: bool) -> Op[tuple[Results, bool]]:
+        """Returns the results, and whether an earlier attempt may have been applied."""
+        if is_binary:
+            response = yield from self._core.call(Call(
+                call.kind, "POST", call.path, call.query + batch.query(), call.deadline,
+                f"{call.headers}Content-Type: {BINARY_BATCH}\r\n", call.body, is_repeatable=call.is_repeatable))
+            if response.status != 400 or not response.is_from_old_node:
+                return Results.decode(check(response).body, len(batch.keys), True), response.is_repeated
+            # A load balancer has chosen an older node.
+            self._core.cluster.version = TIMED_RESULTS_VERSION
+            if response.is_repeated:
+                raise UnknownOutcomeError(f"An earlier attempt may have been applied. {response.reason}")
+            call = dataclasses.replace(call, body=batch.encode(False))
+        response = check((yield from self._core.call(call)))
+        return Results.decode(response.body, len(batch.keys), False), response.is_repeated
+
+    def _execute(self, batch: Batch, call: Call, is_binary: bool) -> Op[Results]:
         """Sends a batch until no operation has a retryable status, or until the deadline. A write whose outcome is
         unknown has status 504."""
-        core = self._core
-        headers = core.idempotency_key() if is_write else ""
-        wait = JOB_TIME if is_write and core.modes.get(self.name) == "checked" else FIRST_ATTEMPT
-        lane = f"batch {self.name} {is_write} {query}"
-        previous: Results | None = None
+        results, is_repeated = yield from self._exchange(batch, call, is_binary)
+        if is_repeated:
+            results = Results.of([each.after(each, True) for each in results.rows()])
         attempt = 0
-        while True:
-            try:
-                response = check((yield from core.call(
-                    "POST", "/v1/batch", query, deadline, lane, headers, body, is_read=not is_write, wait=wait,
-                    expected=is_batch)))
-            except KVError as error:
-                if previous is None:
-                    raise
-                previous.items = [_combine(old, old, isinstance(error, UnknownOutcomeError)) for old in previous.items]
-                return previous
-            results = Results(response.body.decode(), count, is_write)
-            if not is_write and response.body.find(b'"stale":"cut-off"', 0, 256) >= 0:
-                core.suspect_node()
-            if results.is_plain:
-                return results
-            if previous or response.is_repeated:
-                results.items = [_combine(old, new, response.is_repeated)
-                                 for old, new in zip((previous or results).items, results.items)]
-            if RETRYABLE.isdisjoint([each["status"] for each in results.items if "handler" not in each]):
-                return results
+        while not RETRYABLE.isdisjoint(results.statuses):
+            rows = results.rows()
+            # Without an idempotency key, only the writes that were not applied can be repeated.
+            indexes = [index for index, each in enumerate(rows) if call.is_repeatable or each.status in (429, 503)]
             attempt += 1
             pause = backoff(attempt)
-            if monotonic() + pause.seconds + 0.05 >= deadline:
-                return results
+            if not indexes or monotonic() + pause.seconds + 0.05 >= call.deadline:
+                break
+            self._core.monitor.suspect(self._core.cluster.current)
             yield pause
-            previous, wait = results, min(wait * 2, 60)
+            self._core.retries += 1
+            part = batch.select(indexes)
+            call.kind = dataclasses.replace(call.kind, wait=min(call.kind.wait * 2, 60))
+            call.body = part.encode(is_binary)
+            try:
+                results, is_repeated = yield from self._exchange(part, call, is_binary)
+            except KVError as error:
+                for index in indexes:
+                    rows[index] = rows[index].after(rows[index], isinstance(error, UnknownOutcomeError))
+                return Results.of(rows)
+            for index, each in zip(indexes, results.rows()):
+                rows[index] = each.after(rows[index], is_repeated)
+            results = Results.of(rows)
+        return results
 
-    def _head(self, kind: str, ttl: Duration | None = None) -> str:
-        """Returns the start of an operation, up to its key."""
-        members = "" if ttl is None else f'"ttl":"{format_duration(ttl)}",'
-        return f'{{"op":"{kind}","map":"{self.name}",{members}"key":'
+    # Reading
 
-    def _behind(self, keys: list[str], results: Results) -> dict[str, str]:
-        """Returns the keys whose result may predate the client's last write, with the revision of that."""
-        revisions = self._core.writes.get_many(self.name, keys)
-        if revisions == results.tags or not any(revisions):
-            return {}
-        return {key: written for key, written, tag in zip(keys, revisions, results.tags)
-                if written and written != tag and (is_before(tag, written) if tag else written[-1] != "!")}
+    def _read_batches(self, keys: list[str], read: ReadLevel | None, deadline: float
+                      ) -> Op[list[tuple[list[str], Results]]]:
+        is_binary, parts = not (yield from self._is_old(deadline)), []
+        for batch, body in Batch(self.name, "get", keys).split(MAX_READS, is_binary):
+            call = Call(_READ, "POST", "/v1/batch", parameter("read", read), deadline, "", body)
+            parts.append((batch.keys, (yield from self._execute(batch, call, is_binary))))
+        return parts
+
+    def _behind(self, keys: list[str], results: Results) -> list[str]:
+        """Returns the keys whose result may predate the client's last write."""
+        writes = self._core.writes.get_many(self.name, keys)
+        if writes == results.versions or not any(writes):
+            return []
+        return [key for key, written, found in zip(keys, writes, results.versions) if written and written != found
+                and (len(written) == 3 if found == NO_VERSION else is_before(found, written))]
+
+    def _decode_all(self, keys: list[str], bodies: Sequence[bytes]) -> list[V]:
+        with contextlib.suppress(Exception):
+            return list(map(self._codec.decode, bodies))
+        # This error names the key.
+        return [decode(self._codec, body, key) for key, body in zip(keys, bodies)]
 
     def _read_many(self, keys: list[str], read: ReadLevel | None, deadline: float, values: dict[str, V]) -> Op[None]:
-        codec = self._codec
-        for start, end, body in _key_batches(self._head("get"), keys, MAX_READS):
-            some = keys[start:end]
-            results = yield from self._execute(body, len(some), parameter("read", read), deadline, False)
-            behind = {} if read == "linearizable" else self._behind(some, results)
-            if results.is_plain and not behind:
-                texts: list[Any] = results.texts
-                if cast(object, codec) is not TEXT:
-                    texts = [decode(codec, text.encode(), key) for key, text in zip(some, texts)]
-                values.update(zip(some, texts))
+        codec, writes = self._codec, self._core.writes
+        for some, results in (yield from self._read_batches(keys, read, deadline)):
+            behind = set() if read == "linearizable" else set(self._behind(some, results))
+            if not behind and results.statuses.count(200) == len(some):
+                values.update(zip(some, self._decode_all(some, results.bodies)))
                 continue
-            for key, result in zip(some, results.parse()):
-                status = result["status"]
-                if status == 413:
-                    behind.pop(key, None)
+            for index, (key, status, body) in enumerate(zip(some, results.statuses, results.bodies)):
+                if status == 200 and key not in behind:
+                    values[key] = decode(codec, body, key)
+                elif status == 413:
+                    behind.discard(key)
                     response = yield from self._read(key, read, deadline)
                     if response.status != 404:
                         values[key] = decode(codec, check(response).body, key)
                 elif status not in (200, 404):
-                    raise UnavailableError(result["detail"]) if status in RETRYABLE else _error(result)
-                elif status == 200 and key not in behind:
-                    values[key] = decode(codec, stored_bytes(result), key)
+                    error = results.rows()[index].error()
+                    raise UnavailableError(str(error)) if status == 504 else error
             if behind:
                 # Batches have no `min-revision`.
+                before = {key: writes.get(self.name, key) for key in behind}
                 yield from self._read_many(list(behind), "linearizable", deadline, values)
-                gone = {key: written.rstrip("!") + "!" for key, written in behind.items() if key not in values}
-                self._core.writes.record_many(self.name, gone, gone.values(), -1)
+                gone = {key: written[:3] + DELETED for key, written in before.items() if written and key not in values}
+                writes.record_many(self.name, gone, gone.values(), -1)
 
     @operation
     def get_many(self, keys: Iterable[str], *, read: ReadLevel | None = None, timeout: Duration | None = None
                  ) -> Op[dict[str, V]]:
         """Returns the values of those keys that exist. The keys are not read atomically."""
         values: dict[str, V] = {}
-        yield from self._read_many(_key_list(keys), read, self._core.deadline(timeout), values)
+        keys, deadline = _key_list(keys), self._core.deadline(timeout)
+        if keys:
+            yield from self._read_many(keys, read, deadline, values)
         return values
 
-    def _write_many(self, keys: list[str], head: str, tails: list[str], concern: Concern | None, deadline: float,
-                    errors: dict[str, KVError], is_deletion: bool = False) -> Op[int]:
+    # Writing
+
+    def _write_batch(self, batch: Batch, body: bytes, query: str, deadline: float, is_binary: bool) -> Op[Results]:
+        core, call = self._core, Call(_WRITE, "POST", "/v1/batch", query, deadline, "", body)
+        if core.modes.get(self.name) != "checked":
+            return core.in_session(call, len(batch.keys), lambda call: self._execute(batch, call, is_binary))
+        call.kind = Kind(core.jobs.lane(self.name, "write"), _is_any_batch, is_write=True, wait=JOB_TIME)
+        call.headers = core.ordinary_key()
+        call.is_repeatable = core.is_idempotent
+        return self._execute(batch, call, is_binary)
+
+    def _write_many(self, whole: Batch, concern: Concern | None, deadline: float, errors: dict[str, KVError]
+                    ) -> Op[int]:
         """Adds the keys that fail to `errors`, and returns how many were changed."""
-        count, writes = 0, self._core.writes
-        for start, end, body in list(_batches(head, tails, MAX_WRITES)):
-            written, version = keys[start:end], writes.version
+        changed, writes = 0, self._core.writes
+        if not whole.keys:
+            return 0
+        is_binary = not (yield from self._is_old(deadline))
+        for batch, body in whole.split(MAX_WRITES, is_binary):
+            keys, count = batch.keys, writes.count
             try:
-                results = yield from self._in_window(None, len(written), deadline, self._execute(
-                    body, len(written), concern_parameter(concern), deadline, True))
+                results = yield from self._write_batch(batch, body, concern_parameter(concern), deadline, is_binary)
             except KVError as error:
-                errors.update(dict.fromkeys(written, error))
+                errors.update(dict.fromkeys(keys, error))
                 continue
-            tags = cast("list[str]", results.tags)
-            if not results.is_plain:
-                pairs = list(zip(written, results.items))
-                errors.update((key, _error(each)) for key, each in pairs if each["status"] not in (200, 201, 204, 404))
-                written = [key for key, each in pairs if "etag" in each]
-                tags = [each["etag"] for each in results.items if "etag" in each]
-                # Results that are replayed after a snapshot was restored may lack their revision.
-                count += sum(each["status"] < 300 and "etag" not in each for each in results.items)
-            writes.record_many(self.name, written, [tag + "!" for tag in tags] if is_deletion else tags, version)
-            count += len(written)
-        return count
+            versions = results.versions
+            # Results that are replayed after a snapshot was restored may lack their revision.
+            if _WRITTEN.issuperset(results.statuses) and NO_VERSION not in versions:
+                changed += len(keys)
+            else:
+                pairs = list(zip(keys, results.rows()))
+                errors.update((key, each.error()) for key, each in pairs if each.status >= 300 and each.status != 404)
+                changed += sum(status < 300 for status in results.statuses)
+                keys = [key for key, each in pairs if each.version != NO_VERSION]
+                versions = [version for version in versions if version != NO_VERSION]
+            writes.record_many(
+                self.name, keys, [each + DELETED for each in versions] if batch.op == "delete" else versions, count)
+        return changed
+
+    def _put_batches(self, keys: list[str], values: list[bytes], ttl: Duration | None) -> list[Batch]:
+        """Returns a batch for each content type."""
+        codec = self._codec
+        whole = Batch(self.name, "put", keys, values, codec.content_type, None if ttl is None else format_duration(ttl))
+        if codec.content_type != JSON_TYPE or not any(value[:1] in TEXT_STARTS for value in values):
+            return [whole]
+        labels = [content_type(codec, value) for value in values]
+        return [dataclasses.replace(whole.select([index for index, each in enumerate(labels) if each == label]),
+                                    content_type=label) for label in (JSON_TYPE, TEXT_TYPE)]
 
     @operation
     def set_many(self, values: Mapping[str, V], *, ttl: Duration | None = None, concern: Concern | None = None,
                  timeout: Duration | None = None) -> Op[None]:
         """Stores many values, not atomically. Raises `PartialError` unless all succeed, or all fail alike."""
         keys, deadline, codec = _key_list(values), self._core.deadline(timeout), self._codec
-        total, head = len(keys), self._head("put", ttl)
-        items: list[Any] = list(values.values())
+        encoded = list(map(codec.encode, values.values()))
         large: dict[str, bytes] = {}
-        if cast(object, codec) is TEXT and _need_no_escapes(items):
-            tails = [f'{key},"value":"{item}"' for key, item in zip(map(quote_json, keys), items)]
-        else:
-            encoded = dict(zip(keys, map(codec.encode, items)))
-            large = {key: data for key, data in encoded.items() if len(data) > MAX_BATCHED_VALUE}
+        if keys and max(map(len, encoded)) > MAX_BATCHED_VALUE:
+            large = {key: data for key, data in zip(keys, encoded) if len(data) > MAX_BATCHED_VALUE}
+            encoded = [data for data in encoded if len(data) <= MAX_BATCHED_VALUE]
             keys = [key for key in keys if key not in large]
-            tails = [f'{quote_json(key)},"value":{embed_any(codec, encoded[key])}' for key in keys]
         errors: dict[str, KVError] = {}
-        yield from self._write_many(keys, head, tails, concern, deadline, errors)
+        for batch in self._put_batches(keys, encoded, ttl):
+            yield from self._write_many(batch, concern, deadline, errors)
         for key, data in large.items():
             try:
-                check((yield from self._write("PUT", key, ttl_parameters(ttl), deadline, concern, None, data,
-                                              f"Content-Type: {content_type(codec, data)}\r\n")))
+                check((yield from self._write(key, self._write_call(
+                    "PUT", key, ttl_parameters(ttl), deadline, concern, None, data,
+                    f"Content-Type: {content_type(codec, data)}\r\n"))))
             except KVError as error:
                 errors[key] = error
-        _raise(errors, total)
+        _raise(errors, len(keys) + len(large))
 
     @operation
     def delete_many(self, keys: Iterable[str], *, concern: Concern | None = None, timeout: Duration | None = None
@@ -250,25 +235,15 @@ class BulkOperations(KeyOperations[V]):
         """Deletes many keys, not atomically, and returns how many existed. Errors are as for `set_many`."""
         keys = list(dict.fromkeys(_key_list(keys)))
         errors: dict[str, KVError] = {}
-        count = yield from self._write_many(keys, self._head("delete"), list(map(quote_json, keys)), concern,
-                                            self._core.deadline(timeout), errors, True)
+        count = yield from self._write_many(Batch(self.name, "delete", keys), concern, self._core.deadline(timeout),
+                                            errors)
         _raise(errors, len(keys))
         return count
 
 
-def _combine(old: Result, new: Result, may_be_applied: bool) -> Result:
-    """Returns what two attempts say about an operation. Nodes do not remember failures with these statuses."""
-    if old["status"] not in RETRYABLE and old["status"] < 500:
-        return old
-    if "handler" in new:
-        return new
-    if (new["status"] >= 500 or new["status"] == 429) and (may_be_applied or old["status"] == 504):
-        return {"status": 504, "detail": f"The write may have been applied. {new.get('detail', '')}"}
-    return new
-
-
 def _raise(errors: dict[str, KVError], total: int) -> None:
+    if not errors:
+        return
     if len(errors) == total and len({(type(error), getattr(error, "status", 0)) for error in errors.values()}) == 1:
         raise next(iter(errors.values()))
-    if errors:
-        raise PartialError(errors)
+    raise PartialError(errors)

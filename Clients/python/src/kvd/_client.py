@@ -1,5 +1,6 @@
 """The public classes of the blocking API and of the asyncio API."""
 
+import inspect
 import os
 import ssl
 import weakref
@@ -9,16 +10,16 @@ from typing import Any, TypeVar, overload
 from ._asyncio import AsyncRuntime
 from ._atomic import AtomicOperations
 from ._blocking import BlockingRuntime
-from ._bulk import BulkOperations
 from ._cluster import Cluster
 from ._codec import JSON, Codec
 from ._compute import ComputeOperations
 from ._core import Core
-from ._effects import Asynchronous, Blocking
+from ._events import CallReport, Event, Metrics
 from ._handlers import HandlerOperations
 from ._listing import ListingOperations
 from ._lock import LockOperations, keeping_cancellation
 from ._log import LogOperations
+from ._methods import Asynchronous, Blocking
 from ._queue import JobOperations, QueueOperations
 from ._types import Duration
 from ._watch import WatchOperations
@@ -50,8 +51,8 @@ class AsyncLock(LockOperations, Asynchronous):
             await self.release()
 
 
-class MapOperations(BulkOperations[V], AtomicOperations[V], ListingOperations[V], WatchOperations[V],
-                    HandlerOperations[V], ComputeOperations[V]):
+class MapOperations(AtomicOperations[V], ListingOperations[V], WatchOperations[V], HandlerOperations[V],
+                    ComputeOperations[V]):
     """What the maps of both APIs have in common."""
 
 
@@ -119,28 +120,39 @@ class BaseClient:
 
     def __init__(self, nodes: str | Iterable[str] = "localhost:3000", *, timeout: Duration = 10,
                  token: str | None = None, tls: ssl.SSLContext | bool = False, server_name: str | None = None,
-                 discover: bool = True, follow_new_cluster: bool = True) -> None:
+                 discover: bool = True, follow_new_cluster: bool = True, idempotent: bool = True,
+                 on_event: Callable[[Event], object] | None = None,
+                 on_call: Callable[[CallReport], object] | None = None) -> None:
         """Creates a client. It connects on the first call.
 
         Args:
-            nodes: HTTP addresses of nodes or of a load balancer, as a list or separated by commas.
+            nodes: HTTP addresses or URLs of nodes or of a load balancer, as a list or separated by commas.
             timeout: The default time limit of a call, including its retries.
             token: The access token, if the nodes require one.
             tls: True to trust the system's authorities, or a context. Addresses with https:// imply True.
             server_name: The name that certificates must match. By default it is the address's host.
-            discover: Whether to use other members of the cluster when the addresses in `nodes` fail.
+            discover: Whether to use other members of the cluster: as owners of keys, and when `nodes` fail.
             follow_new_cluster: Whether to continue with a new cluster of the same name once the old one is gone.
+            idempotent: Whether writes have idempotency keys. Without, a write whose response is lost is not retried.
+            on_event: Gets an `Event` when an address starts or stops working, or the cluster changes.
+            on_call: Gets a `CallReport` for each call. Both functions may run on any thread, and must not block.
         """
-        cluster = Cluster(nodes, token, follow_new_cluster)
+        if inspect.iscoroutinefunction(on_event) or inspect.iscoroutinefunction(on_call):
+            raise TypeError("on_event and on_call must not be coroutine functions.")
+        cluster = Cluster(nodes, token, discover, follow_new_cluster, on_event)
         if not isinstance(tls, (ssl.SSLContext, bool)):
             raise TypeError("tls must be a bool or an ssl.SSLContext.")
         if tls is True or not tls and cluster.first.is_https:
             tls = ssl.create_default_context()
-        self._core = Core(cluster, timeout, tls or None, server_name, discover)
+        self._core = Core(cluster, timeout, tls or None, server_name, idempotent, on_call)
         self._runtime = self._runtime_type(self._core)
-        # A reference cycle would keep the sockets of an abandoned client open until the garbage collector runs.
-        self._core.on_fork = weakref.WeakMethod(self._runtime.after_fork)
+        self._core.attach(self._runtime)
         _cores.add(self._core)
+
+    def metrics(self) -> Metrics:
+        """Returns the client's counters. It sends no request."""
+        self._core.check_process()
+        return Metrics(self._core.requests, self._core.retries, self._runtime.connections)
 
     def __repr__(self) -> str:
         return f"<kvd.{type(self).__name__} {self._core.cluster.current.name}>"
@@ -171,7 +183,10 @@ class Client(BaseClient):
         return Log(self._core, self._runtime, name, codec)
 
     def close(self) -> None:
-        """Closes all connections. Pending calls fail; iterators, workers, replicas and lock renewals end."""
+        """Waits up to 10 s for running handlers, and closes all connections.
+
+        Pending calls fail; iterators, workers, replicas and lock renewals end.
+        """
         self._runtime.close()
 
     def __enter__(self) -> "Client":
@@ -206,7 +221,10 @@ class AsyncClient(BaseClient):
         return AsyncLog(self._core, self._runtime, name, codec)
 
     async def close(self) -> None:
-        """Closes all connections. Pending calls fail; iterators, workers, replicas and lock renewals end."""
+        """Waits up to 10 s for running handlers, and closes all connections.
+
+        Pending calls fail; iterators, workers, replicas and lock renewals end.
+        """
         await self._runtime.close()
 
     async def __aenter__(self) -> "AsyncClient":

@@ -5,7 +5,7 @@ import re
 from base64 import b64decode, b64encode
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, cast
 
 from ._errors import DecodeError
 
@@ -13,6 +13,8 @@ V = TypeVar("V")
 
 JSON_TYPE = "application/json"
 TEXT_TYPE = "text/plain; charset=utf-8"
+# The first bytes of JSON strings and null. See `content_type`.
+TEXT_STARTS = b'"n'
 
 dumps = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 quote_json: Callable[[str], str] = json.encoder.encode_basestring
@@ -20,6 +22,7 @@ _scan = json.JSONDecoder().raw_decode
 # Leaves integers unconverted, since Python refuses to convert very long ones.
 _scan_value = json.JSONDecoder(parse_int=len).raw_decode
 _SEPARATORS = re.compile(r"[\s,:]*")
+_WHITESPACE = re.compile(r"\s*")
 
 
 @dataclass(frozen=True)
@@ -47,7 +50,36 @@ def _encode_bytes(value: bytes) -> bytes:
     return bytes(value)
 
 
-JSON: Codec[Any] = Codec(lambda value: dumps(value).encode(), json.loads, JSON_TYPE)
+def _json_encoder() -> Callable[[Any], bytes]:
+    """`JSONEncoder.encode` builds a new encoder for each call, which takes as long as encoding a short value."""
+    try:
+        chunks = cast(Any, json.encoder).c_make_encoder(
+            None, json.JSONEncoder().default, quote_json, None, ":", ",", False, False, False)
+    except (AttributeError, TypeError):
+        return lambda value: dumps(value).encode()
+
+    def encode(value: Any) -> bytes:
+        try:
+            return "".join(chunks(value, 0)).encode()
+        except RecursionError:
+            # This one detects circular references.
+            return dumps(value).encode()
+
+    return encode
+
+
+def _decode_json(data: bytes) -> Any:
+    """`json.loads` takes as long to detect the encoding and to skip whitespace as to parse a short value."""
+    try:
+        value, end = _scan(text := data.decode())
+        if end == len(text):
+            return value
+    except ValueError:
+        pass
+    return json.loads(data)
+
+
+JSON: Codec[Any] = Codec(_json_encoder(), _decode_json, JSON_TYPE)
 TEXT: Codec[str] = Codec(_encode_text, bytes.decode, TEXT_TYPE)
 BYTES: Codec[bytes] = Codec(_encode_bytes, bytes)
 
@@ -56,18 +88,19 @@ def decode(codec: Codec[V], data: bytes, key: object) -> V:
     try:
         return codec.decode(data)
     except Exception as error:
-        raise DecodeError(f"Cannot decode the value of {key!r}: {error}") from error
+        failure = DecodeError(f"Cannot decode the value of {key!r}: {error}")
+        failure.data = data
+        raise failure from error
 
 
 def content_type(codec: Codec[Any], data: bytes) -> str:
     """JSON strings and null are labelled as text. Batches cannot label them otherwise, and in a worker's job the JSON
     string "1" would look like the counter 1."""
-    return TEXT_TYPE if codec.content_type == JSON_TYPE and data[:1] in b'"n' else codec.content_type
+    return TEXT_TYPE if codec.content_type == JSON_TYPE and data[:1] in TEXT_STARTS else codec.content_type
 
 
-def embed(codec: Codec[Any], data: bytes) -> str | None:
+def embed(label: str, data: bytes) -> str | None:
     """Returns the JSON with which a batch or a job's result stores `data`, or None if that requires base64."""
-    label = content_type(codec, data)
     if label == JSON_TYPE:
         return data.decode()
     return quote_json(data.decode()) if label == TEXT_TYPE else None
@@ -77,9 +110,9 @@ def embed_base64(data: bytes) -> str:
     return f'"{b64encode(data).decode()}"'
 
 
-def embed_any(codec: Codec[Any], data: bytes) -> str:
+def embed_any(label: str, data: bytes) -> str:
     """Like `embed`, but falls back to base64, and then adds the member that says so."""
-    return embed(codec, data) or embed_base64(data) + ',"base64":true'
+    return embed(label, data) or embed_base64(data) + ',"base64":true'
 
 
 def stored_bytes(item: dict[str, Any]) -> bytes:
@@ -98,7 +131,9 @@ def scan_object(text: str, index: int = 0) -> tuple[dict[str, Any], int]:
         name, index = _scan(text, index)
         start = skip_separators(text, index)
         if name in ("value", "body"):
-            value, index = _scan_value(text, start)
+            value, end = _scan_value(text, start)
+            # Nodes add no whitespace, so that around the value is part of it.
+            start, index = index + 1, _skip(_WHITESPACE, text, end)
             members[name] = value, text[start:index]
         else:
             members[name], index = _scan(text, start)
@@ -106,7 +141,11 @@ def scan_object(text: str, index: int = 0) -> tuple[dict[str, Any], int]:
 
 
 def skip_separators(text: str, index: int) -> int:
-    match = _SEPARATORS.match(text, index)
+    return _skip(_SEPARATORS, text, index)
+
+
+def _skip(pattern: re.Pattern[str], text: str, index: int) -> int:
+    match = pattern.match(text, index)
     return match.end() if match else index
 
 

@@ -5,12 +5,13 @@ import math
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
+from ._call import check
 from ._codec import JSON, decode
-from ._core import check
-from ._effects import Invoke, Op, operation
+from ._effects import Invoke, Op
 from ._errors import KVError, UnavailableError
 from ._keys import KeyOperations
 from ._lock import LockOperations
+from ._methods import operation
 from ._types import Duration, ttl_parameters
 
 V = TypeVar("V")
@@ -57,7 +58,7 @@ class ComputeOperations(KeyOperations[V]):
             return decode(self._codec, check(response).body, key)
         value: V = yield Invoke(lambda _: compute(), None)
         # A value that was stored during the computation may be newer, so it stays.
-        response = yield from self._put(key, value, query, self._core.deadline(None), None, "absent")
+        response = yield from self._write(key, self._put(key, value, query, self._core.deadline(None), None, "absent"))
         if response.status != 412:
             check(response)
         return value

@@ -1,27 +1,30 @@
 """Deadlines, retries and idempotency keys: what every call has in common."""
 
-import itertools
-import math
+import contextlib
 import os
-import random
 import ssl
 import threading
-from collections.abc import Callable, Collection, Iterable
+import weakref
+from collections.abc import Callable, Iterator
 from time import monotonic
 from typing import TypeVar
 
-from ._cluster import Cluster, is_ip_address, logger
-from ._effects import Failure, Op, Request, Sleep
-from ._errors import ClosedError, KVError, UnavailableError, UnknownOutcomeError, refusal
-from ._http import Expectation, Response, is_replayed
+from ._call import Call, Kind, check_repetition, is_retryable
+from ._cluster import CURRENT_VERSION, TIMED_RESULTS_VERSION, Address, Cluster, is_ip_address
+from ._effects import Failure, Op, Request, Runtime, Sleep, backoff
+from ._errors import ClosedError, KVError, UnavailableError, UnknownOutcomeError, with_code
+from ._events import CallReport, logger
+from ._http import Response
+from ._jobs import Jobs
+from ._monitor import Monitor
+from ._recent import RecentWrites
+from ._ring import Ring
+from ._session import Session
 from ._types import Duration, Mode, seconds
-from ._windows import REVIEW_INTERVAL, Ticket, Windows
 
 T = TypeVar("T")
 
-# Seconds that a node may take for the first attempt of a call. It doubles with each attempt that uses it up.
-FIRST_ATTEMPT = 1.0
-# A node that stays silent for this much longer than it may counts as failed. Unlike a probe on a second connection,
+# A node that stays silent for this much longer than it may counts as failed. Unlike a check on a second connection,
 # this works behind a load balancer.
 GRACE = 1.0
 # An attempt gets another second for each of these bytes in its body.
@@ -30,129 +33,73 @@ BYTES_PER_SECOND = 8 << 20
 # the progress of a body on a slow link.
 SLOW_BYTES_PER_SECOND = 256 << 10
 MAX_GROUPED_BYTES = 16 << 10
-MAX_BACKOFF = 0.5
-REFRESH_INTERVAL = 10.0
-RECENT_WRITES = 16384
-RETRYABLE = frozenset((408, 429, 502, 503, 504))
-# A proxy sends these instead of forwarding a request.
-PROXY_REFUSALS = frozenset((400, 401, 403, 407, 411, 413, 414, 431))
-_NONE: dict[int, str] = {}
+# Seconds after its last response for which an owner gets requests. Then it is checked first, in the background.
+TRUSTED_OWNER = 20.0
+# A read that a cut-off node has served is repeated this often. If that does not help, none is for these seconds.
+CUT_OFF_REPEATS = 2
+CUT_OFF_PAUSE = 2.0
+# Waits for locks and jobs that have a connection each. Further callers poll.
+MAX_WAITING = 128
 
 
-def backoff(attempt: int) -> Sleep:
-    return Sleep(min(MAX_BACKOFF, 0.01 * 2 ** min(attempt, 10)) * random.uniform(0.5, 1))
-
-
-def is_retryable(response: Response, expected: Expectation) -> bool:
-    if response.status < 400:
-        # A proxy may serve a maintenance page, or redirect to one, also after it has lost the node's response.
-        return not expected(response)
-    if response.is_from_node:
-        # A node's own 502 is the final response of a handler.
-        return response.status in RETRYABLE and response.status != 502 and not response.is_from_handler
-    # A proxy responds with 404 while it has no route, and with any 5xx if it has lost the node's response. nginx then
-    # applies the request's method and conditions to its error page, which can turn that into 405 or 412.
-    return response.status not in PROXY_REFUSALS
-
-
-def check(response: Response) -> Response:
-    if response.status >= 300:
-        raise refusal(response.status, response.reason)
-    return response
-
-
-class RecentWrites:
-    """The revisions of the client's latest writes, so that it can read them on any node.
-
-    Keys are stored as hashes, which bounds the memory. The revision of a deletion ends with "!".
-    """
+class Attempts:
+    """What a call has learned from the attempts that have failed."""
 
     def __init__(self) -> None:
-        self.lock = threading.RLock()
-        # Changes with each recorded write.
-        self.version = 0
-        self.clear()
-
-    def clear(self) -> None:
-        self._new: dict[str, dict[int, str]] = {}
-        self._old: dict[str, dict[int, str]] = {}
-        self._count = 0
-
-    def get(self, name: str, key: str) -> str | None:
-        return self._new.get(name, _NONE).get(hash(key)) or self._old.get(name, _NONE).get(hash(key))
-
-    def get_many(self, name: str, keys: list[str]) -> list[str | None]:
-        found = list(map(self._new.get(name, _NONE).get, map(hash, keys)))
-        if old := self._old.get(name):
-            return [revision or old.get(hash(key)) for key, revision in zip(keys, found)]
-        return found
-
-    def record(self, name: str, key: str, revision: str, version: int) -> None:
-        """`version` is that from before the write. If it has changed, a concurrent write may have a later revision."""
-        with self.lock:
-            known = self._new.get(name) or self._new.setdefault(name, {})
-            other = known.get(slot := hash(key))
-            if not other:
-                other = self._old.get(name, _NONE).get(slot)
-                self._count += 1
-            # Usually only the offsets differ, and text of equal length compares like numbers.
-            if not other or version == self.version or len(revision) == len(other) and revision > other \
-                    or not is_before(revision, other):
-                known[slot] = revision
-            self.version += 1
-            if self._count > RECENT_WRITES:
-                self._old, self._new, self._count = self._new, {}, 0
-
-    def record_many(self, name: str, keys: Collection[str], revisions: Iterable[str], version: int) -> None:
-        with self.lock:
-            if version != self.version or self._count >= RECENT_WRITES:
-                for key, revision in zip(keys, revisions):
-                    self.record(name, key, revision, -1)
-            elif keys:
-                known = self._new.setdefault(name, {})
-                self._count -= len(known)
-                known.update(zip(map(hash, keys), revisions))
-                self._count += len(known)
-                self.version += 1
-
-    def forget(self, name: str, key: str) -> None:
-        for generation in self._new, self._old:
-            generation.get(name, _NONE).pop(hash(key), None)
-
-
-def is_before(revision: str, other: str) -> bool:
-    """Revisions of different partitions are not ordered: the map's mode has changed."""
-    start, _, offset = revision.rstrip("!").rpartition("-")
-    other_start, _, other_offset = other.rstrip("!").rpartition("-")
-    if start == other_start:
-        return int(offset) < int(other_offset)
-    (partition, epoch), (other_partition, other_epoch) = start.split("-"), other_start.split("-")
-    return partition == other_partition and int(epoch) < int(other_epoch)
+        self.count = self.refusals = self.cut_off_responses = 0
+        self.may_be_applied = False
+        self.reason = ""
+        self.code = UnavailableError.code
+        # The response of a cut-off node, which is returned unless a better one arrives.
+        self.stale: Response | None = None
 
 
 class Core:
     def __init__(self, cluster: Cluster, timeout: Duration, tls: ssl.SSLContext | None, server_name: str | None,
-                 discover: bool) -> None:
+                 is_idempotent: bool, on_call: Callable[[CallReport], object] | None) -> None:
         self.cluster = cluster
         self.timeout = seconds(timeout)
         self.tls = tls
+        self.is_idempotent = is_idempotent
+        self.on_call = on_call
         self.is_closed = False
+        # Threads update these without a lock, so they may be slightly too low.
+        self.requests = self.retries = 0
         self.writes = RecentWrites()
-        cluster.on_new_cluster = self.writes.clear
-        self.windows = Windows()
+        self.ring = Ring(cluster, self.writes)
+        # A reference cycle with the runtime would keep the sockets of an abandoned client open.
+        self.runtime: Callable[[], Runtime | None] = lambda: None
+        self.monitor = Monitor(cluster, self.ring, self._spawn)
+        cluster.on_new_cluster += self.writes.clear, self.monitor.forget_cluster
         # The modes of maps, as far as they are known. None while one is being looked up.
         self.modes: dict[str, Mode | None] = {}
-        # Returns the runtime's function that drops its connections in the child of a fork.
-        self.on_fork: Callable[[], Callable[[], None] | None] = lambda: None
-        self._process = object()
-        self._pid = os.getpid()
         # By process id, since a fork may copy a lock while it is held.
         self._fork_locks: dict[int, threading.RLock] = {}
         self._server_name = server_name
-        self._discover = discover
-        self._refresh_at = self._refreshed_at = 0.0
-        self._key_prefix = os.urandom(12).hex()
-        self._key_numbers = itertools.count()
+        self._accepts_cut_off_until = 0.0
+        self._start_process()
+
+    def attach(self, runtime: Runtime) -> None:
+        self.runtime = weakref.ref(runtime)
+
+    def _spawn(self, operation: Op[None]) -> None:
+        if not self.is_closed and (runtime := self.runtime()):
+            runtime.spawn(operation)
+
+    def close(self) -> None:
+        self.check_process()
+        self.is_closed = True
+        self.monitor.close()
+        self.session.waiters.wake_all()
+
+    # Forks
+
+    def _start_process(self) -> None:
+        self._process = object()
+        self.session = Session()
+        self.jobs = Jobs()
+        self._waiting: set[object] = set()
+        self._pid = os.getpid()
 
     @property
     def process(self) -> object:
@@ -168,14 +115,15 @@ class Core:
                     self.after_fork()
 
     def after_fork(self) -> None:
-        self._process = object()
-        self._key_prefix = os.urandom(12).hex()
         self.writes.lock = threading.RLock()
-        self.windows = Windows()
         self.modes = {name: mode for name, mode in self.modes.items() if mode}
-        if reset_runtime := self.on_fork():
-            reset_runtime()
-        self._pid = os.getpid()
+        self.monitor.after_fork()
+        self.cluster.reshuffle()
+        if runtime := self.runtime():
+            runtime.after_fork()
+        self._start_process()
+
+    # Options
 
     def server_name(self, host: str, is_configured: bool) -> str:
         """A discovered node has a DNS name only if it advertises one."""
@@ -184,129 +132,207 @@ class Core:
     def deadline(self, timeout: Duration | None) -> float:
         return monotonic() + (self.timeout if timeout is None else seconds(timeout))
 
-    def idempotency_key(self) -> str:
-        return f"Idempotency-Key: {self._key_prefix}{next(self._key_numbers)}\r\n"
+    @contextlib.contextmanager
+    def waiting_slot(self) -> Iterator[bool]:
+        """Yields whether a request may wait on a connection of its own."""
+        waiting, slot = self._waiting, object()
+        try:
+            if len(waiting) < MAX_WAITING:
+                waiting.add(slot)
+            yield slot in waiting
+        finally:
+            waiting.discard(slot)
 
-    def call(self, method: str, path: str, query: str, deadline: float, lane: str | None, headers: str = "",
-             body: bytes = b"", *, is_grouped: bool = False, is_read: bool = False, has_timeout: bool = True,
-             wait: float = FIRST_ATTEMPT, is_stream: bool = False, minimum: str = "",
-             expected: Expectation = is_replayed, waits_until: float = 0) -> Op[Response]:
-        """Sends a request until there is a final response, and returns that.
+    # Writes
 
-        Each parameter in `query` starts with "&". `has_timeout` is whether the route accepts that parameter, and `wait`
-        how long the node may need. A write must be idempotent, or have an idempotency key in `headers`. `is_read`
-        marks a POST that changes nothing. `minimum` is a parameter that applies only to the current cluster.
-        A write with `waits_until` may wait at the node until then, which postpones its deadline.
-        """
-        cluster = self.cluster
-        now, cluster_id = monotonic(), cluster.id
-        if now >= self._refresh_at and not self.is_closed:
-            yield from self._refresh(now, deadline)
-            now = monotonic()
-        is_write = method != "GET" and not is_read
-        if method != "GET":
-            headers += f"Content-Length: {len(body)}\r\n"
-            # Small requests share one timeout, so that the socket can keep it.
-            if len(body) > MAX_GROUPED_BYTES:
-                wait += len(body) / BYTES_PER_SECOND
-        may_be_applied = False
-        reason = ""
-        attempt, refusals, grace = 0, 0, GRACE
-        while now < deadline and not self.is_closed:
-            if minimum and cluster.id != cluster_id:
-                minimum = ""
-            address = cluster.alternative() if refusals and refusals % 2 == 0 else cluster.current
+    def write(self, call: Call) -> Op[Response]:
+        """Sends a write with a session key."""
+        return self.in_session(call, 1, self.call)
+
+    def in_session(self, call: Call, writes: int, send: Callable[[Call], Op[T]]) -> Op[T]:
+        """Gives a write of `writes` keys a session key, which is acknowledged after `send` has returned."""
+        if not self.monitor.is_ready:
+            yield from self.connect(call.deadline)
+        if not self.is_idempotent:
+            call.is_repeatable = False
+            return (yield from send(call))
+        session = self.session
+        sequence = self.try_session(call, writes) or (yield from self._await_session(call, writes))
+        try:
+            return (yield from send(call))
+        finally:
+            session.end(sequence)
+
+    def try_session(self, call: Call, writes: int) -> int:
+        """Adds a session key to the call, and returns its sequence number. Returns 0 if that is not possible now."""
+        if not self.is_idempotent or not self.monitor.is_ready:
+            return 0
+        return self.session.begin(call, writes if self.cluster.version < TIMED_RESULTS_VERSION else 0)
+
+    def _await_session(self, call: Call, writes: int) -> Op[int]:
+        waiters, is_legacy = self.session.waiters, self.cluster.version < TIMED_RESULTS_VERSION
+        while not self.is_closed and (remaining := call.deadline - monotonic()) > 0:
+            # The limit covers a wakeup that was lost to a race or a cancellation.
+            yield from waiters.wait(min(remaining, 0.1 if is_legacy else 2))
+            if sequence := self.try_session(call, writes):
+                if is_legacy:
+                    # The end of the oldest write may have admitted many.
+                    waiters.wake_one()
+                return sequence
+        raise self._give_up(False, "Too many earlier writes are unfinished.")
+
+    def ordinary_key(self) -> str:
+        """Returns the header for `write_with_key`. It is empty if the client sends no idempotency keys."""
+        return self.session.ordinary_key() if self.is_idempotent else ""
+
+    def write_with_key(self, call: Call, header: str) -> Op[Response]:
+        """Sends a write that could hold back the session's acknowledgements, or be applied after its response."""
+        call.headers += header
+        call.is_repeatable = bool(header)
+        return self.call(call)
+
+    # Calls
+
+    def connect(self, deadline: float) -> Op[None]:
+        """Waits for the first response of a node, which tells the features of the cluster."""
+        yield from self.monitor.connect(deadline, lambda: self.is_closed)
+        if not self.monitor.is_ready:
+            self.monitor.run(monotonic())
+            address = max(self.cluster.configured, key=lambda each: each.failed_at)
+            raise self._give_up(False, f"{address.name}: {address.reason}")
+
+    def call(self, call: Call) -> Op[Response]:
+        """Sends a request until there is a final response, and returns that."""
+        cluster, monitor, kind = self.cluster, self.monitor, call.kind
+        if not monitor.is_ready:
+            yield from self.connect(call.deadline)
+        now, cluster_id, wait, grace = monotonic(), cluster.id, kind.wait, GRACE
+        # Small requests share one timeout, so that the socket can keep it.
+        if len(call.body) > MAX_GROUPED_BYTES:
+            wait += len(call.body) / BYTES_PER_SECOND
+        address = call.owner or cluster.current
+        if address is not cluster.current and (address.is_suspect or now > address.succeeded_at + TRUSTED_OWNER):
+            address.is_wanted, address = True, cluster.current
+        failed: Attempts | None = None
+        while now < call.deadline and not self.is_closed:
+            if now >= monitor.due:
+                monitor.run(now)
             # Ends before the deadline, so that the node can still report that the write was not applied.
-            limit = wait if wait < (deadline - now) * 0.8 else (deadline - now) * 0.8
-            if has_timeout:
-                milliseconds = "1000" if 1 <= limit < 1.01 else min(int(limit * 1000) + 1, 86_400_000)
-                target = f"{path}?timeout={milliseconds}ms{query}{minimum}"
-            else:
-                target = f"{path}?{query[1:]}" if query else path
-            if waits_until:
-                target += f"&wait={max(1, math.ceil((waits_until - now) * 1000))}ms"
-            data = f"{method} {target} HTTP/1.1\r\n{address.headers}{headers}\r\n".encode() + body
-            if is_grouped and len(data) > MAX_GROUPED_BYTES:
-                is_grouped, lane = False, f"{lane} large"
-            request = Request(address, data, lane, is_grouped, limit + grace, deadline, is_stream)
-            if waits_until:
-                request.silence += max(0, waits_until - now)
-                request.deadline = max(deadline, waits_until + GRACE)
+            limit = wait if wait < (call.deadline - now) * 0.8 else (call.deadline - now) * 0.8
+            has_key_parameter = cluster.version >= CURRENT_VERSION
+            data = call.format(address, limit, now, has_key_parameter)
+            request = Request(address, data, kind.lane, kind.is_grouped and not address.is_http_proxy, limit + grace,
+                              call.deadline, kind.is_stream)
+            if kind.is_grouped and len(data) > MAX_GROUPED_BYTES:
+                request.is_grouped, request.lane = False, "large"
+            if call.waits_until:
+                request.silence += max(0, call.waits_until - now)
+                request.deadline = max(call.deadline, call.waits_until + GRACE)
+            self.requests += 1
             result: Response | Failure = yield request
             began, now = now, monotonic()
-            if waits_until and (isinstance(result, Response) or result.was_sent):
-                deadline = min(request.deadline, deadline + now - began)
-                began = max(began, min(now, waits_until))
+            if call.waits_until and (isinstance(result, Response) or result.was_sent):
+                call.deadline = min(request.deadline, call.deadline + now - began)
+                began = max(began, min(now, call.waits_until))
             if isinstance(result, Failure):
-                may_be_applied |= is_write and result.was_sent
-                if now < deadline or not reason:
-                    reason = f"{address.name}: {result.reason}"
-                refusals += refusals > 0
+                failed = self._note_failure(call, address, result, failed or Attempts())
                 if now - began >= limit:
-                    grace += len(body) / SLOW_BYTES_PER_SECOND
-            elif waits_until and result.needs_upgrade:
+                    grace += len(call.body) / SLOW_BYTES_PER_SECOND
+            elif call.waits_until and result.needs_upgrade:
                 return result
-            elif (result.status >= 400 or not result.tag) and is_retryable(result, expected):
-                if result.subscription:
-                    result.subscription.close()
-                reason = result.reason
-                may_be_applied |= is_write and (result.status == 504 or not result.is_from_node)
-                refusals += 1
-                if refusals > 1:
-                    # Behind a load balancer, a new connection may reach a node that can serve the call.
-                    address.generation += 1
+            elif (result.status >= 400 or not result.tag) and is_retryable(result, kind.expected):
+                failed = self._note_refusal(call, address, result, failed or Attempts())
+            elif result.status == 400 and call.key and has_key_parameter and result.is_from_old_node:
+                # A load balancer has chosen an older node.
+                cluster.version, failed = TIMED_RESULTS_VERSION, failed or Attempts()
+            elif not kind.is_write and result.is_cut_off:
+                failed = failed or Attempts()
+                if not self._note_cut_off(address, result, failed):
+                    return result
             else:
-                address.failures, cluster.succeeded_at = 0, now
-                if refusals and address.is_configured:
-                    cluster.current = address
-                if not is_write and result.head.find(b"cut-off") >= 0:
-                    self.suspect_node()
-                # Nodes do not remember these responses, so they say nothing about an earlier attempt.
-                if may_be_applied and (result.status >= 500 and not result.is_from_handler
-                                       or result.status in (401, 403)
-                                       or result.status >= 400 and not result.is_from_node):
-                    raise UnknownOutcomeError(f"An earlier attempt may have been applied. {result.reason}")
-                result.is_repeated = may_be_applied
+                if address.is_suspect or not address.is_connected:
+                    cluster.succeed(address, now)
+                address.succeeded_at = now
+                if failed and failed.may_be_applied:
+                    check_repetition(result)
                 return result
-            logger.debug("Retrying %s %s: %s", method, path, reason)
-            self._refresh_at = min(self._refresh_at, now + 1)
+            if failed.stale and failed.stale is not result or failed.may_be_applied and not call.is_repeatable:
+                break
             # A live node responds within `timeout`, so silence is no reason to give the next one more time.
-            if now - began >= limit and (not has_timeout or isinstance(result, Response) or attempt > 3):
+            if now - began >= limit and (not kind.has_timeout or isinstance(result, Response) or failed.count > 3):
                 wait *= 2
-            if attempt:
-                pause = backoff(attempt)
-                # An attempt that starts just before the deadline could only make the outcome unknown.
-                is_last = now + pause.seconds + 0.05 >= deadline
-                yield Sleep(max(0, deadline - now)) if is_last else pause
-                now = deadline if is_last else monotonic()
-            attempt += 1
+            now = yield from self._pause(call, failed)
+            is_avoided = failed.stale or failed.refusals and failed.refusals % 2 == 0
+            address = cluster.alternative(address) if is_avoided else cluster.current
+            if cluster.id != cluster_id:
+                call.minimum = ""
+        return self._end(call, failed or Attempts())
+
+    def _note_failure(self, call: Call, address: Address, failure: Failure, failed: Attempts) -> Attempts:
+        failed.may_be_applied |= call.kind.is_write and failure.was_sent
+        failed.refusals += failed.refusals > 0
+        now = monotonic()
+        if now < call.deadline or not failed.reason:
+            failed.reason = f"{address.name}: {failure.reason}"
+        if address.is_suspect:
+            self.monitor.suspect(address)
+            self.monitor.run(now)
+        return failed
+
+    def _note_refusal(self, call: Call, address: Address, response: Response, failed: Attempts) -> Attempts:
+        if response.subscription:
+            response.subscription.close()
+        failed.reason = response.reason
+        failed.code = response.code if response.status in (429, 503) else UnavailableError.code
+        failed.may_be_applied |= call.kind.is_write and (response.status == 504 or not response.is_from_node)
+        failed.refusals += 1
+        if failed.refusals > 1 and not address.is_direct:
+            # Behind a load balancer, a new connection may reach a node that can serve the call.
+            address.generation += 1
+        self.monitor.suspect(address)
+        self.monitor.run(monotonic())
+        return failed
+
+    def _note_cut_off(self, address: Address, response: Response, failed: Attempts) -> bool:
+        """Returns whether to repeat the read elsewhere."""
+        now = monotonic()
+        self.monitor.suspect(address)
+        self.monitor.run(now)
+        if response.subscription or now < self._accepts_cut_off_until:
+            return False
+        failed.cut_off_responses += 1
+        if failed.cut_off_responses > CUT_OFF_REPEATS:
+            self._accepts_cut_off_until = now + CUT_OFF_PAUSE
+            return False
+        failed.stale, failed.reason = response, f"{address.name} is cut off."
+        if not address.is_direct:
+            address.generation += 1
+        return True
+
+    def _pause(self, call: Call, failed: Attempts) -> Op[float]:
+        """Waits before a retry, and returns the time."""
+        logger.debug("Retrying %s %s: %s", call.method, call.path, failed.reason)
+        failed.count += 1
+        now = monotonic()
+        if failed.count > 1 and not failed.stale:
+            pause = backoff(failed.count - 1)
+            # An attempt that starts just before the deadline could only make the outcome unknown.
+            if now + pause.seconds + 0.05 >= call.deadline:
+                yield Sleep(max(0, call.deadline - now))
+                return call.deadline
+            yield pause
+            now = monotonic()
+        self.retries += now < call.deadline
+        return now
+
+    def _end(self, call: Call, failed: Attempts) -> Response:
+        """Ends a call that has got no final response."""
+        if failed.stale:
+            self._accepts_cut_off_until = monotonic() + CUT_OFF_PAUSE
+            return failed.stale
         # What a waiting write may have been granted expires by itself.
-        raise self._give_up(may_be_applied and not (waits_until and self.is_closed), reason)
-
-    def in_window(self, ticket: Ticket, call: Op[T], when_full: Callable[[float], Op[None]] | None = None) -> Op[T]:
-        """Runs a write when its window admits it."""
-        try:
-            if not self.windows.enter(ticket):
-                yield from self.await_admission(ticket, when_full)
-            return (yield from call)
-        finally:
-            ticket.is_done = True
-            self.windows.leave(ticket)
-
-    def await_admission(self, ticket: Ticket, when_full: Callable[[float], Op[None]] | None) -> Op[None]:
-        if when_full:
-            yield from when_full(ticket.deadline)
-        while not ticket.is_admitted:
-            remaining = ticket.deadline - monotonic()
-            if remaining <= 0 or self.is_closed:
-                raise self._give_up(False, "An earlier write to the same key, log or atomic map is unfinished.")
-            yield Sleep(min(remaining, REVIEW_INTERVAL), ticket.on_admission)
-            if not ticket.is_admitted:
-                self.windows.review(ticket)
-
-    def suspect_node(self) -> None:
-        """Checks the current node before the next call, but at most once per second."""
-        self._refresh_at = min(self._refresh_at, self._refreshed_at + 1)
+        error = self._give_up(failed.may_be_applied and not (call.waits_until and self.is_closed), failed.reason)
+        raise with_code(error, failed.code) if type(error) is UnavailableError else error
 
     def _give_up(self, may_be_applied: bool, reason: str) -> KVError:
         if self.is_closed:
@@ -315,25 +341,12 @@ class Core:
             return UnknownOutcomeError(f"The write may have been applied. {reason}")
         return ClosedError(reason) if self.is_closed else UnavailableError(f"The call timed out. {reason}".strip())
 
-    def _refresh(self, now: float, deadline: float) -> Op[None]:
-        """Checks that the current node is still in the cluster's majority, and learns the other members."""
-        self._refresh_at, self._refreshed_at = now + REFRESH_INTERVAL, now
-        address = self.cluster.current
-        data = f"GET /v1/cluster HTTP/1.1\r\n{address.headers}\r\n".encode()
-        result = yield Request(address, data, None, False, GRACE, (now + deadline) / 2)
-        if isinstance(result, Failure):
-            self._refresh_at = monotonic() + 1
-        elif result.status == 200:
-            self.cluster.update(address, now, result, self._discover)
-
-    def poll(self, path: str, query: str, wait: float, expected: Expectation, is_stream: bool = False,
-             deadline: float | None = None) -> Op[Response]:
+    def poll(self, kind: Kind, path: str, query: str, deadline: float | None = None) -> Op[Response]:
         """Sends a long poll or opens an event stream. Without a deadline, it retries until the client is closed."""
         while True:
             try:
-                return (yield from self.call("GET", path, query, deadline or monotonic() + 2 * wait + self.timeout,
-                                             None, has_timeout=False, wait=wait, is_stream=is_stream,
-                                             expected=expected))
+                return (yield from self.call(
+                    Call(kind, "GET", path, query, deadline or monotonic() + 2 * kind.wait + self.timeout)))
             except UnavailableError as error:
                 if deadline or self.is_closed:
                     raise

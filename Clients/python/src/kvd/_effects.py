@@ -4,33 +4,29 @@ Every call is written once, as a generator that yields effects and receives thei
 effects, with blocking sockets or with asyncio.
 """
 
-import functools
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Sequence
+import random
+from collections import deque
+from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, Generic, Protocol, TypeVar
 
 from ._cluster import Address
 from ._http import Subscription
 
-if TYPE_CHECKING:
-    from ._blocking import Stream
-
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
-P = ParamSpec("P")
 
 # Limits of a group, the requests that are pipelined on one connection. A node executes 128 at once. The bytes fit into
 # socket buffers, so that sending cannot block while responses are unread.
 GROUP_REQUESTS = 128
 GROUP_BYTES = 64 << 10
-# Connections that one lane uses at once, and idle connections per address. Further requests queue up.
-MAX_CONNECTIONS = 64
 # Seconds for which an idle connection is reused. Proxies commonly close them after 30 or 60.
 MAX_IDLE = 25.0
-# While a connection that may be silent for more than LONG_SILENCE seconds is silent, its node is probed on another
-# connection, at this interval. The probe has as many seconds to connect, and again to get a response.
-LONG_SILENCE = 5.0
-PROBE_INTERVAL = 1.0
+# While a connection that may be silent for more than LONG_SILENCE seconds is silent, the runtime asks the monitor
+# about its node at this interval.
+LONG_SILENCE = 2.5
+WATCH_INTERVAL = 0.25
+MAX_BACKOFF = 0.5
 
 
 @dataclass(slots=True, eq=False)
@@ -39,9 +35,8 @@ class Request:
 
     address: Address
     data: bytes
-    # Requests of a lane share a limit on connections. Long polls have none.
+    # As in `Kind`.
     lane: str | None
-    # Whether it may be pipelined with others of its lane. Responses come in order, so requests that wait may not.
     is_grouped: bool
     # Seconds without a received byte after which the node counts as failed.
     silence: float
@@ -57,11 +52,13 @@ class Failure:
 
 @dataclass(slots=True)
 class Read:
-    """Waits for bytes of an event stream. The result is `bytes` or a `Failure`."""
+    """Waits for bytes of an event stream. The result is `bytes`, which is empty after `seconds`, or a `Failure`.
+
+    Its `was_sent` is false if the stream was ended by the client.
+    """
 
     subscription: Subscription
-    silence: float
-    deadline: float
+    seconds: float
 
 
 @dataclass(slots=True)
@@ -87,13 +84,20 @@ class Parallel:
 
 
 @dataclass(slots=True)
+class Shield:
+    """Runs an operation to its end, also if the one that waits for it is cancelled."""
+
+    operation: "Op[None]"
+
+
+@dataclass(slots=True)
 class Emit(Generic[T_co]):
     """Passes an item to the consumer of an iterator."""
 
     item: T_co
 
 
-Effect = Request | Read | Sleep | Invoke | Parallel
+Effect = Request | Read | Sleep | Invoke | Parallel | Shield
 Op = Generator[Effect, Any, T]
 Items = Generator[Effect | Emit[T], Any, None]
 
@@ -106,73 +110,44 @@ class Runtime(Protocol):
     def spawn(self, operation: Op[None]) -> Callable[[], object]:
         """Runs an operation in the background, and returns a function that cancels it."""
 
-
-class Blocking:
-    """Marks a class whose operations block."""
-
-
-class Asynchronous:
-    """Marks a class whose operations are coroutine functions."""
-
-    def __init_subclass__(cls) -> None:
-        super().__init_subclass__()
-        for name in dir(cls):
-            if function := getattr(getattr(cls, name, None), "operation", None):
-                setattr(cls, name, _coroutine_method(function))
+    def after_fork(self) -> None:
+        """Drops the connections of the parent."""
 
 
-def _coroutine_method(function: Callable[..., Op[Any]]) -> Any:
-    @functools.wraps(function)
-    async def method(self: Any, *args: Any, **kwargs: Any) -> Any:
-        return await self._runtime.run(function(self, *args, **kwargs))
+class Waiters(deque[Callable[[], Callable[[], object]]]):
+    """Operations that sleep until another one wakes them. Any thread may use it."""
 
-    return method
+    def wait(self, seconds: float, is_over: Callable[[], bool] = lambda: False) -> Op[None]:
+        """`is_over` is asked once the operation can be woken, so that it cannot miss its wakeup."""
+        def subscribe(wake: Callable[[], object]) -> None:
+            subscription.append(wake)
+            self.append(subscription.pop)
+            if is_over():
+                wake()
 
+        subscription: list[Callable[[], object]] = []
+        try:
+            yield Sleep(seconds, subscribe)
+        finally:
+            subscription.clear()
 
-class Operation(Protocol[P, T_co]):
-    """The type of a method that returns its result or a coroutine, depending on the class."""
+    def wake_one(self) -> None:
+        while self:
+            try:
+                wake = self.popleft()()
+            except IndexError:
+                # That operation has stopped waiting.
+                continue
+            wake()
+            return
 
-    @overload
-    def __get__(self, instance: Blocking, owner: Any, /) -> Callable[P, T_co]: ...
-    @overload
-    def __get__(self, instance: Asynchronous, owner: Any, /) -> Callable[P, Coroutine[Any, Any, T_co]]: ...
-
-
-class Iteration(Protocol[P, T]):
-    """The type of a method that returns an iterator or an asynchronous one, depending on the class."""
-
-    @overload
-    def __get__(self, instance: Blocking, owner: Any, /) -> Callable[P, "Stream[T]"]: ...
-    @overload
-    def __get__(self, instance: Asynchronous, owner: Any, /) -> Callable[P, AsyncGenerator[T, None]]: ...
-
-
-def operation(function: Callable[Concatenate[Any, P], Op[T]]) -> Operation[P, T]:
-    """Turns a generator method into a public method of both APIs."""
-    @functools.wraps(function)
-    def method(self: Any, *args: Any, **kwargs: Any) -> Any:
-        return self._runtime.run(function(self, *args, **kwargs))
-
-    setattr(method, "operation", function)
-    return cast("Operation[P, T]", method)
+    def wake_all(self) -> None:
+        for _ in range(len(self)):
+            self.wake_one()
 
 
-def iteration(function: Callable[Concatenate[Any, P], Items[T]]) -> Iteration[P, T]:
-    """Turns a generator method that emits items into a public method of both APIs."""
-    @functools.wraps(function)
-    def method(self: Any, *args: Any, **kwargs: Any) -> Any:
-        return self._runtime.iterate(function(self, *args, **kwargs))
-
-    return cast("Iteration[P, T]", method)
-
-
-def probe(address: Address, now: float) -> Request | None:
-    """Returns a request that shows whether the node is alive, unless another one has just been sent."""
-    if now < address.probed_at + PROBE_INTERVAL:
-        return None
-    address.probed_at = now
-    data = f"GET /livez HTTP/1.1\r\n{address.headers}\r\n".encode()
-    return Request(address, data, "probe", False, PROBE_INTERVAL, now + 2 * PROBE_INTERVAL)
+def backoff(attempt: int, limit: float = MAX_BACKOFF) -> Sleep:
+    return Sleep(max(0, min(limit, min(MAX_BACKOFF, 0.01 * 2 ** min(attempt, 10)) * random.uniform(0.5, 1))))
 
 
 def group_size(requests: Sequence[Request]) -> int:

@@ -5,20 +5,21 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, Literal, TypeVar
 
-from ._cluster import logger
+from ._call import JOB_TIME, POLL_SECONDS, Call, Kind, check
 from ._codec import (
     JSON, JSON_TYPE, Codec, content_type, decode, dumps, embed, embed_base64, scan_object, scanned_bytes)
-from ._core import check
-from ._effects import Invoke, Op, Parallel, operation
+from ._effects import Invoke, Op, Parallel, Shield
 from ._errors import ClosedError, DecodeError, KVError, RefusedError
+from ._events import logger
 from ._http import Response, has_member, is_empty
-from ._keys import JOB_TIME, KeyOperations
-from ._types import Concern, Duration, concern_parameter, format_duration, parameter, quote_key
+from ._keys import KeyOperations
+from ._methods import operation
+from ._recent import parse_version
+from ._types import Concern, Duration, concern_parameter, format_duration, parameter
 
 V = TypeVar("V")
 Job = dict[str, Any]
 
-POLL_SECONDS = 3
 # The error statuses that nodes of every version accept from a worker.
 STATUSES = frozenset((400, 401, 403, 404, 406, 409, 410, 412, 413, 415, 422, 428, 500, 501, 502))
 
@@ -60,6 +61,10 @@ def _is_job(response: Response) -> bool:
     return is_empty(response) or has_member("ticket")(response)
 
 
+_POLL = Kind(None, _is_job, has_timeout=False, wait=POLL_SECONDS)
+_FINISH = Kind(None, is_empty, is_write=True, has_timeout=False, wait=2)
+
+
 def _is_reply(codec: Codec[Any], response: Response) -> bool:
     """A reply for a missing key has no revision, and any content. Nodes send Cache-Control with every Content-Type."""
     if (label := response.header(b"content-type")) is None:
@@ -84,15 +89,17 @@ class HandlerOperations(KeyOperations[V]):
         """
         core, data = self._core, codec.encode(body)
         query = parameter("send", type) + parameter("answer", answer) + concern_parameter(concern)
-        headers = f"Content-Type: {content_type(codec, data)}\r\n" + core.idempotency_key()
-        version, deadline = core.writes.version, core.deadline(timeout)
-        call = core.call("POST", self._path + "/" + quote_key(key), query, deadline,
-                         f"send {self.name} {type} {answer}", headers, data, is_grouped=answer != "reply",
-                         wait=JOB_TIME, expected=lambda response: _is_reply(codec, response))
-        # Requests that wait for a reply are few. In the window, they could block the writes of their own handlers.
-        response = check((yield from call if answer == "reply" else self._in_window(key, 1, deadline, call)))
+        lane = core.jobs.lane(self.name, type) if answer == "reply" else "send"
+        kind = Kind(lane, lambda response: _is_reply(codec, response), is_write=True, is_grouped=answer != "reply",
+                    wait=JOB_TIME)
+        call = self._call(kind, "POST", key, query, core.deadline(timeout),
+                          f"Content-Type: {content_type(codec, data)}\r\n", data)
+        count = core.writes.count
+        response = check((yield from core.write_with_key(call, core.ordinary_key())))
         if response.tag:
-            core.writes.record(self.name, key, response.tag, version)
+            core.writes.record(self.name, key, version := parse_version(response.tag), count)
+            if 0 <= call.partition != version[0]:
+                core.ring.learn(self.name, key, version[0])
         if answer != "reply" or not response.body and codec.content_type == JSON_TYPE:
             return None
         if codec is JSON and response.header(b"content-type") != JSON_TYPE:
@@ -106,7 +113,7 @@ class HandlerOperations(KeyOperations[V]):
     @operation
     def handle(self, type: str, handler: Callable[[Request[V]], Any], *, codec: Codec[Any] = JSON,
                concurrency: int = 8) -> Op[None]:
-        """Serves requests of one type until it is cancelled or the client is closed.
+        """Serves requests of one type until it is cancelled or the client is closed. Running handlers then finish.
 
         The handler's result is the reply. A `RefusedError` that it raises reaches the sender, as does any other
         exception with status 500. The handler may be called again for a request, but only one result is applied.
@@ -126,7 +133,7 @@ class HandlerOperations(KeyOperations[V]):
                 parts["value"] = self._codec, after
                 if request.ttl is not None:
                     members.append(f'"ttl":"{format_duration(request.ttl)}"')
-            texts = {name: embed(*part) for name, part in parts.items()}
+            texts = {name: embed(content_type(each, data), data) for name, (each, data) in parts.items()}
             if None in texts.values():
                 texts = {name: embed_base64(data) for name, (_, data) in parts.items()}
                 members.append('"base64":true')
@@ -157,35 +164,37 @@ class HandlerOperations(KeyOperations[V]):
 
     def _work(self, type: str, serve: Callable[[Job], Op[str]]) -> Op[None]:
         query = parameter("handle", type) + f"&wait={POLL_SECONDS}s"
-        while True:
+        while not self._core.jobs.is_draining:
             try:
-                response = check((yield from self._core.poll(self._path, query, POLL_SECONDS, _is_job)))
+                response = check((yield from self._core.poll(_POLL, self._path, query)))
             except ClosedError:
                 return
-            if response.status == 204:
-                continue
-            job, _ = scan_object(response.body.decode())
+            if response.status != 204:
+                # A job cannot be handed back. If it were dropped, its key would stall until the job's timeout.
+                yield Shield(self._core.jobs.run(self._complete(scan_object(response.body.decode())[0], serve)))
+
+    def _complete(self, job: Job, serve: Callable[[Job], Op[str]]) -> Op[None]:
+        try:
+            yield from self._look_up_value_type(job)
+            fallback = None
             try:
-                yield from self._look_up_value_type(job)
-                fallback = None
-                try:
-                    result = (yield from serve(job)).encode()
-                except RefusedError as error:
-                    result = _rejection(error.status, error.reason).encode()
-                    if error.status not in STATUSES:
-                        fallback = _rejection(500, error.reason).encode()
-                except Exception as error:
-                    logger.exception("The handler for %r of %s failed.", type, self.name)
-                    result = _rejection(500, f"The handler failed: {error!r}").encode()
-                response = yield from self._finish(job, result)
-                if response.status == 400 and fallback:
-                    yield from self._finish(job, fallback)
-                elif response.status in (400, 413):
-                    # No other worker would do better.
-                    reason = f"The handler's result was refused. {response.reason}"
-                    yield from self._finish(job, _rejection(response.status, reason).encode())
-            except KVError as error:
-                logger.info("A job of %s could not be completed, and will be dispatched again: %s", self.name, error)
+                result = (yield from serve(job)).encode()
+            except RefusedError as error:
+                result = _rejection(error.status, error.reason).encode()
+                if error.status not in STATUSES:
+                    fallback = _rejection(500, error.reason).encode()
+            except Exception as error:
+                logger.exception("The handler for %r of %s failed.", job.get("type"), self.name)
+                result = _rejection(500, f"The handler failed: {error!r}").encode()
+            response = yield from self._finish(job, result)
+            if response.status == 400 and fallback:
+                yield from self._finish(job, fallback)
+            elif response.status in (400, 413):
+                # No other worker would do better.
+                reason = f"The handler's result was refused. {response.reason}"
+                yield from self._finish(job, _rejection(response.status, reason).encode())
+        except KVError as error:
+            logger.info("A job of %s could not be completed, and will be dispatched again: %s", self.name, error)
 
     def _look_up_value_type(self, job: Job) -> Op[None]:
         """In a job, the JSON string "1" looks like the text 1. Only the stored value tells them apart."""
@@ -202,5 +211,5 @@ class HandlerOperations(KeyOperations[V]):
             job["value_type"] = response.header(b"content-type")
 
     def _finish(self, job: Job, result: bytes) -> Op[Any]:
-        return self._core.call("POST", self._path, parameter("done", job["ticket"]), self._core.deadline(JOB_TIME),
-                               None, body=result, has_timeout=False, wait=2, expected=is_empty)
+        return self._core.call(Call(_FINISH, "POST", self._path, parameter("done", job["ticket"]),
+                                    self._core.deadline(JOB_TIME), body=result))

@@ -3,14 +3,25 @@
 import json
 import re
 from collections.abc import Callable
-from typing import Protocol
+from typing import TYPE_CHECKING, Any, Protocol
+
+from ._errors import inferred_code, status_code
+
+if TYPE_CHECKING:
+    from ._cluster import Address
 
 MAX_HEAD = 65536
+BINARY_BATCH = "application/vnd.kvd.batch"
 _TAG = re.compile(rb'\r\netag: *(?:w/)?"(\d+-\d+-\d+)\b')
 # The head of a node's usual successful response, which one match parses.
 _USUAL = re.compile(rb'HTTP/1\.1 (20[01]) \w+\r\nContent-Length: (\d+)\r\n'
                     rb'(?:C(?:ontent-Type|ache-Control): [^\r]*\r\n)*'
                     rb'ETag: "(\d+-\d+-\d+)"\r\n(?:(?:Date|Kvd-\w+): [^\r]*\r\n)*\r\n')
+# The head of a node's response to a greeting. HTTP proxies add or reorder headers, or change their case.
+_VERBATIM = re.compile(rb"HTTP/1\.1 200 OK\r\nContent-Length: \d+\r\n"
+                       rb"(?:(?:Content-Type|Cache-Control|Date|Vary|(?:Kvd|Access-Control)-[\w-]+): "
+                       rb"[^\r]*\r\n)*\r\n")
+_SUCCESSES = {b"200": 200, b"201": 201}
 _LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)")
 
 
@@ -19,11 +30,14 @@ class ProtocolError(OSError):
 
 
 class Subscription(Protocol):
+    @property
+    def address(self) -> "Address": ...
+
     def close(self) -> None: ...
 
 
 class Response:
-    __slots__ = ("status", "head", "body", "tag", "subscription", "is_repeated")
+    __slots__ = ("status", "head", "body", "tag", "version", "subscription", "is_repeated")
 
     def __init__(self, status: int, head: bytes, tag: str, body: bytes = b"") -> None:
         self.status = status
@@ -31,6 +45,8 @@ class Response:
         self.body = body
         # The ETag without its quotes, if it is a revision.
         self.tag = tag
+        # Of a successful write to a key: the parsed tag.
+        self.version: tuple[int, ...] = ()
         # Of an event stream: where to read the body.
         self.subscription: Subscription | None = None
         # Whether an earlier attempt of the write may have been applied.
@@ -56,17 +72,48 @@ class Response:
         return self.header(b"kvd-handler") == "true"
 
     @property
+    def is_verbatim(self) -> bool:
+        return bool(_VERBATIM.fullmatch(self.head))
+
+    @property
+    def is_cut_off(self) -> bool:
+        """Whether a node that cannot reach a majority has served this read."""
+        if self.tag or b"vnd.kvd.batch" not in self.head:
+            return b"cut-off" in self.head or (
+                not self.tag and self.body.startswith(b"[{") and self.body.find(b'"stale":"cut-off"', 0, 256) >= 0)
+        count = int.from_bytes(self.body[:4], "big")
+        return self.body.find(2, 4 + 2 * count, 4 + 3 * count) >= 0
+
+    @property
+    def _problem(self) -> dict[str, Any]:
+        try:
+            problem = json.loads(self.body)
+        except ValueError:
+            return {}
+        return problem if isinstance(problem, dict) else {}
+
+    @property
+    def is_from_old_node(self) -> bool:
+        """Whether an error comes from a node before 0.5.0."""
+        return self.is_from_node and "code" not in self._problem
+
+    @property
+    def code(self) -> str:
+        """The code of an error."""
+        if not self.is_from_node:
+            return status_code(self.status)
+        return str(self._problem.get("code") or inferred_code(self.status, self.reason))
+
+    @property
     def needs_upgrade(self) -> bool:
         """Whether some nodes of the cluster lack the requested feature."""
-        return self.status == 503 and b"requires version" in self.body
+        return self.status == 503 and self.code == "upgrade-required"
 
     @property
     def reason(self) -> str:
         """The explanation of an error, which may come from a proxy."""
-        try:
-            return str(json.loads(self.body)["detail"])
-        except (ValueError, KeyError, TypeError):
-            return f"HTTP {self.status}: {self.body[:200].decode(errors='replace').strip()}"
+        return str(self._problem.get("detail")
+                   or f"HTTP {self.status}: {self.body[:200].decode(errors='replace').strip()}")
 
 
 # Tells a node's successful response from a proxy's own page. It is only asked about responses without a revision.
@@ -84,6 +131,10 @@ def is_empty(response: Response) -> bool:
 
 def is_batch(response: Response) -> bool:
     return response.body.startswith(b"[{") and b'"status":' in response.body
+
+
+def is_binary_batch(response: Response) -> bool:
+    return BINARY_BATCH.encode() in response.head
 
 
 def is_event_stream(response: Response) -> bool:
@@ -118,9 +169,10 @@ class Parser:
         try:
             while index < len(data):
                 if self._response is None and (match := _USUAL.match(data, index)):
-                    start = match.end()
-                    if (end := start + int(match[2])) <= len(data):
-                        responses.append(Response(int(match[1]), match[0], match[3].decode(), data[start:end]))
+                    head, status, length, tag = match.group(0, 1, 2, 3)
+                    start = index + len(head)
+                    if (end := start if length == b"0" else start + int(length)) <= len(data):
+                        responses.append(Response(_SUCCESSES[status], head, tag.decode(), data[start:end]))
                         index = end
                         continue
                 step = self._read_head if self._response is None else self._read_body
@@ -150,7 +202,7 @@ class Parser:
             return -1
         head = data[index:end].lower()
         tag = _TAG.search(head)
-        response = Response(int(head[9:12]), head, tag[1].decode() if tag else "")
+        response = Response(int(head[9:12]), data[index:end], tag[1].decode() if tag else "")
         if response.status in (204, 304):
             self._finish(response, responses)
         elif match := _LENGTH.search(head):
@@ -195,6 +247,6 @@ class Parser:
             self._finish(response, responses)
 
     def _finish(self, response: Response, responses: list[Response]) -> None:
-        if response.head.find(b"\r\nconnection: close") > 0:
+        if b"\r\nconnection: close" in response.head.lower():
             self.is_closing = True
         responses.append(response)

@@ -7,32 +7,49 @@ from collections.abc import Mapping, Sequence
 from time import monotonic
 from typing import Any, Generic, TypeVar
 
-from ._codec import JSON, JSON_TYPE, Codec, content_type, decode, dumps
-from ._core import FIRST_ATTEMPT, Core, check
-from ._effects import Op, Runtime, operation
+from ._call import JOB_TIME, Call, Kind, check
+from ._cluster import CURRENT_VERSION
+from ._codec import JSON, JSON_TYPE, TEXT_STARTS, TEXT_TYPE, Codec, decode, dumps
+from ._core import Core
+from ._effects import Op, Runtime
 from ._errors import KVError, RefusedError, UnknownOutcomeError
 from ._http import Response, has_member
+from ._methods import operation
+from ._recent import DELETED, parse_version
 from ._types import (
     Concern, Condition, Duration, Entry, Mode, ReadLevel, Revision, Settings, check_name, concern_parameter,
-    condition_field, format_duration, parameter, parse_duration, quote_key, ttl_parameters)
-from ._windows import Ticket
+    condition_field, format_duration, is_plain_key, parameter, parse_duration, quote_key, ttl_parameters)
 
-T = TypeVar("T")
 V = TypeVar("V")
 
 # Seconds after which a write suggests that workers check the map's writes.
 SLOW_WRITE = 0.1
-# Seconds that a worker has for a job (`limits.jobTimeout`), and a margin.
-JOB_TIME = 12.0
 MAX_KNOWN_MAPS = 4096
+
+_LOCAL_READ = Kind("read", is_grouped=True)
+_CONSISTENT_READ = Kind("consistent read", is_grouped=True)
+# A repetition is harmless, and an idempotency key would limit the value to 4 KiB.
+_TOUCHING_READ = Kind("write", is_grouped=True)
+_WRITE = Kind("write", is_write=True, is_grouped=True)
+# Responses are in order, so writes that wait for the disk are pipelined only with each other.
+_WRITES: dict[Concern | None, Kind] = {
+    None: _WRITE, "majority": _WRITE, 1: _WRITE, "synced": Kind("synced write", is_write=True, is_grouped=True)}
+_SLOW_WRITE = Kind("slow write", is_write=True)
+_READ_SETTINGS = Kind("list", has_member("settings"), has_timeout=False)
+_WRITE_SETTINGS = Kind("settings", has_member("settings"), is_write=True, has_timeout=False, wait=2)
+_TEXT_HEADER = f"Content-Type: {TEXT_TYPE}\r\n"
+_RETURN_PREVIOUS = "Prefer: return=representation\r\n"
+
+
+def write_kind(concern: Concern | None) -> Kind:
+    return _WRITES.get(concern, _SLOW_WRITE)
 
 
 def revision_of(response: Response) -> Revision:
     if response.status >= 300 or not response.tag:
         check(response)
         raise UnknownOutcomeError("The write was applied, but its revision is unknown: the data has been restored.")
-    partition, epoch, offset = response.tag.split("-")
-    return tuple.__new__(Revision, (int(partition), int(epoch), int(offset)))
+    return tuple.__new__(Revision, parse_version(response.tag))
 
 
 def integer(name: str, value: int | None) -> str:
@@ -46,66 +63,92 @@ class KeyOperations(Generic[V]):
         self._runtime = runtime
         self._codec = codec
         self._path = "/v1/maps/" + name
+        self._key_path = self._path + "/"
+        self._is_json = codec.content_type == JSON_TYPE
+        self._type_header = f"Content-Type: {codec.content_type}\r\n"
 
     def __repr__(self) -> str:
         return f"<kvd.{type(self).__name__} {self.name}>"
 
+    def _call(self, kind: Kind, method: str, key: str, query: str, deadline: float, headers: str = "",
+              body: bytes = b"") -> Call:
+        """Returns a request for a key, addressed to its owner."""
+        if isinstance(key, str) and is_plain_key(key):
+            call = Call(kind, method, self._key_path + key, query, deadline, headers, body)
+        else:
+            call = Call(kind, method, self._key_path, query, deadline, headers, body, quote_key(key))
+        if (ring := self._core.ring).partitions:
+            call.partition, call.owner = ring.locate(self.name, key, kind is _LOCAL_READ)
+        return call
+
     def _read(self, key: str, read: ReadLevel | None, deadline: float, query: str = "", headers: str = ""
               ) -> Op[Response]:
-        core = self._core
-        path, lane = self._path + "/" + quote_key(key), read or "local"
+        core, kind = self._core, _LOCAL_READ
         if read:
-            query += parameter("read", read)
+            kind, query = kind if read == "local" else _CONSISTENT_READ, query + parameter("read", read)
+        call = self._call(kind, "GET", key, query, deadline, headers)
         if written := core.writes.get(self.name, key):
-            response = yield from core.call("GET", path, query, deadline, lane, headers, is_grouped=True,
-                                            minimum="&min-revision=" + written.rstrip("!"))
-            if response.status != 400:
-                return response
-        response = yield from core.call("GET", path, query, deadline, lane, headers, is_grouped=True)
-        if written and response.status != 400:
-            # A new mode has moved the key to another partition.
-            core.writes.forget(self.name, key)
+            call.minimum = "&min-revision=%d-%d-%d" % written[:3]
+        response = yield from core.call(call)
+        if written and response.status == 400:
+            call.minimum = ""
+            if (response := (yield from core.call(call))).status != 400:
+                # A new mode has moved the key to another partition.
+                core.writes.forget(self.name, key)
+        if call.partition >= 0 and response.tag:
+            if (partition := int(response.tag.partition("-")[0])) != call.partition:
+                core.ring.learn(self.name, key, partition)
         return response
 
-    def _write(self, method: str, key: str, query: str, deadline: float, concern: Concern | None = None,
-               condition: Condition | None = None, body: bytes = b"", headers: str = "", idempotency_key: str = ""
-               ) -> Op[Response]:
-        core = self._core
-        path, mode = self._path + "/" + quote_key(key), core.modes.get(self.name)
-        suffix = "!" if method == "DELETE" and not query else ""
+    def _write_call(self, method: str, key: str, query: str, deadline: float, concern: Concern | None = None,
+                    condition: Condition | None = None, body: bytes = b"", headers: str = "") -> Call:
+        kind = _WRITE
         if condition is not None:
             headers += "%s: %s\r\n" % condition_field(condition)
         if concern is not None:
-            query += concern_parameter(concern)
-        is_grouped = mode != "checked" and concern in (None, "majority", 1, "synced")
-        # Responses are in order, so writes that wait for the disk are pipelined only with each other.
-        lane = self._path if is_grouped and concern != "synced" else f"{self._path} waiting {is_grouped}"
-        version, began = core.writes.version, monotonic()
-        # This is `_in_window` without its generator, since this is the hot path.
-        ticket = Ticket(self.name if mode in (None, "atomic") else (self.name, key), key, 1, deadline)
-        try:
-            if not core.windows.enter(ticket):
-                yield from core.await_admission(ticket, self._learn_mode)
-            response = yield from core.call(
-                method, path, query, deadline, lane,
-                headers + (idempotency_key or core.idempotency_key()), body, is_grouped=is_grouped,
-                wait=JOB_TIME if mode == "checked" else FIRST_ATTEMPT)
-        finally:
-            ticket.is_done = True
-            core.windows.leave(ticket)
+            kind, query = write_kind(concern), query + concern_parameter(concern)
+        if self._core.modes.get(self.name) == "checked":
+            kind = Kind(self._core.jobs.lane(self.name, "write"), is_write=True, wait=JOB_TIME)
+        return self._call(kind, method, key, query, deadline, headers, body)
+
+    def _write(self, key: str, call: Call, sending: Op[Response] | None = None) -> Op[Response]:
+        """Sends a write, by default with a session key, and remembers its revision."""
+        core = self._core
+        count, began = core.writes.count, monotonic()
+        if sending:
+            response = yield from sending
+        elif call.kind.wait == JOB_TIME:
+            response = yield from core.write_with_key(call, core.ordinary_key())
+        elif sequence := core.try_session(call, 1):
+            # This is `Core.write` without its generator, since this is the hot path.
+            session = core.session
+            try:
+                response = yield from core.call(call)
+            finally:
+                session.end(sequence)
+        else:
+            response = yield from core.write(call)
         if response.status < 300 and response.tag:
-            core.writes.record(self.name, key, response.tag + suffix, version)
+            version = response.version = parse_version(response.tag)
+            is_deletion = call.method == "DELETE" and "&at=" not in call.query
+            core.writes.record(self.name, key, version + DELETED if is_deletion else version, count)
+            if call.partition >= 0 and call.partition != version[0]:
+                core.ring.learn(self.name, key, version[0])
+        now = core.ring.written_at = monotonic()
         # Writes that wait for workers must not be pipelined, or a slow check would delay those of other keys.
-        if monotonic() - began > SLOW_WRITE:
-            yield from self._learn_mode(deadline)
+        if now - began > SLOW_WRITE and call.kind.is_grouped:
+            yield from self._learn_mode(call.deadline)
         return response
 
-    def _in_window(self, key: str | None, writes: int, deadline: float, call: Op[T]) -> Op[T]:
-        """`key` is None for a batch."""
-        core = self._core
-        if core.modes.get(self.name) in (None, "atomic"):
-            return core.in_window(Ticket(self.name, key, writes, deadline), call, self._learn_mode)
-        return call if key is None else core.in_window(Ticket((self.name, key), key, 1, deadline), call)
+    def _replace(self, key: str, call: Call) -> Op[V | None]:
+        """Sends a write that returns the previous value."""
+        headers = call.headers = call.headers + _RETURN_PREVIOUS
+        response = yield from self._write(key, call)
+        if response.status == 413 and self._core.is_idempotent and response.is_from_node:
+            # Nodes remember at most 4 KiB for an idempotency key, so a longer value is only returned without one.
+            call.headers = headers
+            response = yield from self._write(key, call, self._core.write_with_key(call, ""))
+        return self._value(key, response)
 
     def _learn_mode(self, deadline: float) -> Op[None]:
         modes = self._core.modes
@@ -123,19 +166,23 @@ class KeyOperations(Generic[V]):
         if len(self._core.modes) >= MAX_KNOWN_MAPS:
             self._core.modes.clear()
         self._core.modes[self.name] = mode
-        if mode != "atomic":
-            self._core.windows.split(self.name)
 
     def _put(self, key: str, value: V, query: str, deadline: float, concern: Concern | None,
-             condition: Condition | None, headers: str = "") -> Op[Response]:
+             condition: Condition | None) -> Call:
         body = self._codec.encode(value)
-        headers += f"Content-Type: {content_type(self._codec, body)}\r\n"
-        return self._write("PUT", key, query, deadline, concern, condition, body, headers)
+        headers = _TEXT_HEADER if self._is_json and body[:1] in TEXT_STARTS else self._type_header
+        return self._write_call("PUT", key, query, deadline, concern, condition, body, headers)
+
+    def _change(self, method: str, key: str, query: str, timeout: Duration | None, concern: Concern | None,
+                condition: Condition | None) -> Op[Response]:
+        """Sends a write without a body."""
+        return self._write(key, self._write_call(method, key, query, self._core.deadline(timeout), concern, condition))
 
     def _get(self, key: str, touch: Duration | None, read: ReadLevel | None, timeout: Duration | None) -> Op[Response]:
         if touch is None:
             return self._read(key, read, self._core.deadline(timeout))
-        return self._write("GET", key, "&touch=" + format_duration(touch), self._core.deadline(timeout))
+        call = self._call(_TOUCHING_READ, "GET", key, "&touch=" + format_duration(touch), self._core.deadline(timeout))
+        return self._write(key, call, self._core.call(call))
 
     def _value(self, key: str, response: Response) -> V | None:
         if response.status == 200:
@@ -178,36 +225,36 @@ class KeyOperations(Generic[V]):
             ) -> Op[Revision]:
         """Stores a value and returns its revision. With `renew=False` an existing key keeps its time to live."""
         query = "" if ttl is None and renew else ttl_parameters(ttl, renew)
-        return revision_of((yield from self._put(key, value, query, self._core.deadline(timeout), concern, condition)))
+        response = yield from self._write(
+            key, self._put(key, value, query, self._core.deadline(timeout), concern, condition))
+        return tuple.__new__(Revision, response.version) if response.version else revision_of(response)
 
     @operation
     def exchange(self, key: str, value: V, *, ttl: Duration | None = None, condition: Condition | None = None,
                  concern: Concern | None = None, timeout: Duration | None = None) -> Op[V | None]:
-        """Stores a value and returns the previous one, which must be under 4 KiB."""
-        response = yield from self._put(key, value, ttl_parameters(ttl), self._core.deadline(timeout), concern,
-                                        condition, "Prefer: return=representation\r\n")
-        return self._value(key, response)
+        """Stores a value and returns the previous one. If that exceeds 4 KiB, a lost response is not retried."""
+        return self._replace(
+            key, self._put(key, value, ttl_parameters(ttl), self._core.deadline(timeout), concern, condition))
 
     @operation
     def delete(self, key: str, *, condition: Condition | None = None, concern: Concern | None = None,
                timeout: Duration | None = None) -> Op[bool]:
         """Deletes the key and returns whether it existed."""
-        return _exists((yield from self._write("DELETE", key, "", self._core.deadline(timeout), concern, condition)))
+        return _exists((yield from self._change("DELETE", key, "", timeout, concern, condition)))
 
     @operation
     def take(self, key: str, *, condition: Condition | None = None, concern: Concern | None = None,
              timeout: Duration | None = None) -> Op[V | None]:
-        """Deletes the key and returns its value, which must be under 4 KiB. Only one caller gets it."""
-        return self._value(key, (yield from self._write(
-            "DELETE", key, "", self._core.deadline(timeout), concern, condition,
-            headers="Prefer: return=representation\r\n")))
+        """Deletes the key and returns its value to only one caller. Above 4 KiB, a lost response is not retried."""
+        return self._replace(
+            key, self._write_call("DELETE", key, "", self._core.deadline(timeout), concern, condition))
 
     @operation
     def touch(self, key: str, ttl: Duration, *, condition: Condition | None = None, concern: Concern | None = None,
               timeout: Duration | None = None) -> Op[bool]:
         """Sets the key's time to live and returns whether it exists."""
         query = "&op=touch&ttl=" + format_duration(ttl)
-        return _exists((yield from self._write("POST", key, query, self._core.deadline(timeout), concern, condition)))
+        return _exists((yield from self._change("POST", key, query, timeout, concern, condition)))
 
     @operation
     def increment(self, key: str, by: int = 1, *, at: str | None = None, min: int | None = None,
@@ -217,10 +264,9 @@ class KeyOperations(Generic[V]):
         """Adds to a 64-bit counter, or to the number at a JSON Pointer, and returns the sum. A missing one counts as 0.
         A sum beyond `min` or `max` is refused with status 409, and the error has the counter's `ttl`."""
         query = "&op=incr" + integer("by", by) + integer("min", min) + integer("max", max) + parameter("at", at)
-        response = yield from self._write(
-            "POST", key, query + ttl_parameters(ttl, renew), self._core.deadline(timeout), concern, condition)
+        response = yield from self._change("POST", key, query + ttl_parameters(ttl, renew), timeout, concern, condition)
         if response.status == 409 and (remaining := response.header(b"kvd-ttl")):
-            error = RefusedError(409, response.reason)
+            error = RefusedError(409, response.reason, response.code)
             error.ttl = parse_duration(remaining)
             raise error
         return int(check(response).body)
@@ -238,9 +284,9 @@ class KeyOperations(Generic[V]):
 
     def _edit(self, method: str, key: str, query: str, body: bytes, label: str, ttl: Duration | None,
               condition: Condition | None, concern: Concern | None, timeout: Duration | None) -> Op[Revision]:
-        return revision_of((yield from self._write(
-            method, key, query + ttl_parameters(ttl), self._core.deadline(timeout), concern, condition, body,
-            f"Content-Type: {label}\r\n")))
+        call = self._write_call(method, key, query + ttl_parameters(ttl), self._core.deadline(timeout), concern,
+                                condition, body, f"Content-Type: {label}\r\n")
+        return revision_of((yield from self._write(key, call)))
 
     @operation
     def get_at(self, key: str, at: str, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Op[Any]:
@@ -261,8 +307,7 @@ class KeyOperations(Generic[V]):
         """Removes the part of a JSON value at a JSON Pointer, and returns whether it existed."""
         if not at:
             raise ValueError("The pointer is empty. To delete the key, use delete.")
-        return _exists((yield from self._write(
-            "DELETE", key, parameter("at", at), self._core.deadline(timeout), concern, condition)))
+        return _exists((yield from self._change("DELETE", key, parameter("at", at), timeout, concern, condition)))
 
     @operation
     def merge(self, key: str, patch: Mapping[str, Any], *, ttl: Duration | None = None,
@@ -284,8 +329,7 @@ class KeyOperations(Generic[V]):
 
     def _settings(self, deadline: float) -> Op[Settings]:
         return self._parse_settings((yield from self._core.call(
-            "GET", self._path, "&limit=1&order=hash", deadline, "list", has_timeout=False,
-            expected=has_member("settings"))))
+            Call(_READ_SETTINGS, "GET", self._path, "&limit=1&order=hash", deadline))))
 
     def _parse_settings(self, response: Response) -> Settings:
         fields = json.loads(check(response).body)["settings"]
@@ -306,6 +350,7 @@ class KeyOperations(Generic[V]):
                   timeout: Duration | None = None) -> Op[Settings]:
         """Replaces all settings of the map. Without `mode`, an atomic map or a cache keeps its mode."""
         fields: dict[str, object] = {"replicas": replicas, "history": history}
+        deadline = self._core.deadline(timeout)
         if mode is not None:
             fields["mode"] = mode
         if evict is not None or quota:
@@ -320,7 +365,17 @@ class KeyOperations(Generic[V]):
             fields["cache-control"] = cache_control
         if ttl is not None:
             fields["ttl"] = format_duration(ttl)
-        return (yield from self._send_settings("PUT", fields, timeout))
+        if mode is None and (yield from self._is_old(deadline)):
+            # Those nodes would reset the mode, which hides the map's keys.
+            if (mode := (yield from self._settings(deadline)).mode) in ("atomic", "cache"):
+                fields["mode"] = mode
+        return (yield from self._send_settings("PUT", fields, deadline))
+
+    def _is_old(self, deadline: float) -> Op[bool]:
+        """Returns whether some nodes are older than 0.5.0."""
+        if not self._core.monitor.is_ready:
+            yield from self._core.connect(deadline)
+        return self._core.cluster.version < CURRENT_VERSION
 
     @operation
     def update_settings(self, /, *, timeout: Duration | None = None, **changes: Any) -> Op[Settings]:
@@ -329,12 +384,11 @@ class KeyOperations(Generic[V]):
             changes["ttl"] = format_duration(changes["ttl"])
         if "cache_control" in changes:
             changes["cache-control"] = changes.pop("cache_control")
-        return (yield from self._send_settings("PATCH", changes, timeout))
+        return (yield from self._send_settings("PATCH", changes, self._core.deadline(timeout)))
 
-    def _send_settings(self, method: str, fields: dict[str, object], timeout: Duration | None) -> Op[Settings]:
+    def _send_settings(self, method: str, fields: dict[str, object], deadline: float) -> Op[Settings]:
         return self._parse_settings((yield from self._core.call(
-            method, self._path, "", self._core.deadline(timeout), "settings", body=dumps(fields).encode(),
-            has_timeout=False, wait=2, expected=has_member("settings"))))
+            Call(_WRITE_SETTINGS, method, self._path, "", deadline, body=dumps(fields).encode()))))
 
 
 def _exists(response: Response) -> bool:

@@ -4,18 +4,21 @@ import json
 from time import monotonic
 from typing import Any, TypeVar
 
+from ._call import Call, Kind, check
 from ._codec import decode, dumps, stored_bytes
-from ._core import check
-from ._effects import Emit, Items, Op, iteration, operation
+from ._effects import Emit, Items, Op
 from ._errors import UnavailableError, UnknownOutcomeError
 from ._http import has_member
 from ._keys import KeyOperations
+from ._methods import iteration, operation
 from ._types import Bound, Concern, Duration, Order, ReadLevel, concern_parameter, parameter
 
 V = TypeVar("V")
 
 PAGE_KEYS = 1000
 DELETION_KEYS = 10_000
+_LISTING = Kind("list", has_member("keys"), has_timeout=False, wait=2)
+_has_count = has_member("deleted")
 
 
 def _format_bound(bound: Bound | None, order: Order | None) -> str | None:
@@ -41,8 +44,7 @@ def _range_query(prefix: str, order: Order | None, before: Bound | None, read: R
 
 class ListingOperations(KeyOperations[V]):
     def _page(self, query: str, timeout: Duration | None) -> Op[Any]:
-        response = yield from self._core.call("GET", self._path, query, self._core.deadline(timeout), "list",
-                                              has_timeout=False, wait=2, expected=has_member("keys"))
+        response = yield from self._core.call(Call(_LISTING, "GET", self._path, query, self._core.deadline(timeout)))
         return json.loads(check(response).body)
 
     def _list(self, prefix: str, order: Order | None, after: Bound | None, before: Bound | None, limit: int | None,
@@ -119,10 +121,10 @@ class ListingOperations(KeyOperations[V]):
         total, cursor = 0, None
         while True:
             deadline = self._core.deadline(timeout)
+            kind = Kind("deletion", _has_count, is_write=True, has_timeout=False, wait=deadline - monotonic())
             try:
                 response = yield from self._core.call(
-                    "DELETE", self._path, query + parameter("after", cursor), deadline, "deletion", has_timeout=False,
-                    wait=deadline - monotonic(), expected=has_member("deleted"))
+                    Call(kind, "DELETE", self._path, query + parameter("after", cursor), deadline))
             except UnavailableError as error:
                 if not total:
                     raise

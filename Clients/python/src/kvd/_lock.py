@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import json
 import math
 import os
@@ -13,31 +14,56 @@ from dataclasses import dataclass
 from time import monotonic
 from typing import Any
 
-from ._cluster import logger
+from ._call import POLL_SECONDS, Call, Kind, check
+from ._clock import uptime
 from ._codec import TEXT_TYPE, dumps
-from ._core import backoff, check
-from ._effects import Invoke, Op, Sleep, operation
+from ._effects import Invoke, Op, Sleep, backoff
 from ._errors import ClosedError, KVError, LockLostError, RefusedError, UnavailableError
+from ._events import logger
 from ._http import Response
 from ._keys import KeyOperations, revision_of
-from ._types import Duration, Revision, quote_key, seconds, ttl_parameters
+from ._methods import operation
+from ._types import Duration, Revision, check_key, seconds, ttl_parameters
 
-POLL_SECONDS = 3.0
 # Seconds that a request gets even if the timeout of `acquire` ends sooner.
 MIN_REQUEST_TIME = 1.0
 # Seconds that one request waits. The next one joins the end of the line, but gets past a silent node behind a proxy.
 MAX_WAIT = 300.0
+# Seconds that the renewal sleeps at most. Timers stand still while the machine is suspended.
+MAX_SLEEP = 1.0
+
+# It has no lane, where it could block the holder's renewal or release.
+_WAITING_WRITE = Kind(None, is_write=True)
+_POLL = Kind(None, has_timeout=False, wait=POLL_SECONDS)
 
 
 @dataclass
 class Lease:
     revision: Revision
-    # Measured from before the request, so it is never later than the key's expiry.
+    # In `uptime`, and measured from before the request, so it is never later than the key's expiry.
     valid_until: float
     process: object
+    # The thread or task that has acquired the lock.
+    holder: Callable[[], object]
     cancel_renewal: Callable[[], object] = lambda: None
     # Whether it was released, or its loss was reported.
     has_ended: bool = False
+
+    @property
+    def is_holder_running(self) -> bool:
+        holder = self.holder()
+        if isinstance(holder, asyncio.Task):
+            return not holder.done()
+        return isinstance(holder, threading.Thread) and holder.is_alive()
+
+    @property
+    def needs_no_reference(self) -> bool:
+        """Whether the lock is renewed although the program has dropped it, as one does that holds it until it exits.
+
+        Other threads than the main one do not count: in a pool they outlive a job that has failed.
+        """
+        holder = self.holder()
+        return isinstance(holder, asyncio.Task) and not holder.done() or holder is threading.main_thread()
 
 
 def _caller() -> object:
@@ -66,15 +92,16 @@ class LockOperations:
         self._keys = keys
         self._core = keys._core
         self._runtime = keys._runtime
-        self._key = key
-        self._path = keys._path + "/" + quote_key(key)
+        self._key = check_key(key)
+        key.encode()
         self._ttl = seconds(ttl)
         self._name = holder
         self._on_lost = on_lost
         self._lease: Lease | None = None
-        self._holder: object = None
         # Threads or tasks that share this object, and lost the lock to another of them, must not see its lease.
         self._lost: weakref.WeakKeyDictionary[object, Lease] = weakref.WeakKeyDictionary()
+        # Those whose last attempt has failed or that have released it, with the lease of another at that time.
+        self._outsiders: weakref.WeakKeyDictionary[object, Lease | None] = weakref.WeakKeyDictionary()
 
     @property
     def token(self) -> Revision:
@@ -83,22 +110,32 @@ class LockOperations:
 
     @property
     def is_held(self) -> bool:
-        """False once the lock may have expired."""
+        """False once the lock may have expired, and for a thread or task whose own attempt has failed."""
         lease = self._own()
-        return lease is not None and lease.process is self._core.process and monotonic() < lease.valid_until
+        # A holder that has ended may have acted for the caller, as the task of `asyncio.wait_for` does.
+        if lease is None or _caller() in self._outsiders and lease.is_holder_running:
+            return False
+        return lease.process is self._core.process and uptime() < lease.valid_until
 
     def _own(self) -> Lease | None:
-        lease = self._lease
-        return self._lost.get(_caller(), lease)
+        lease, caller = self._lease, _caller()
+        return self._lost.get(caller) or (None if self._outsiders.get(caller) is lease else lease)
 
     def _take_over(self, lease: Lease) -> None:
         with self._core.writes.lock:
             if previous := self._lease:
                 previous.cancel_renewal()
                 self._report_loss(previous)
-                self._lost[self._holder] = Lease(previous.revision, 0, previous.process)
-            self._lease, self._holder = lease, _caller()
-            self._lost.pop(self._holder, None)
+                if holder := previous.holder():
+                    self._lost[holder] = Lease(previous.revision, 0, previous.process, previous.holder)
+            self._lease = lease
+            self._lost.pop(lease.holder(), None)
+            self._outsiders.pop(lease.holder(), None)
+
+    def _exclude(self, caller: object) -> None:
+        lease = self._lease
+        if not lease or lease.holder() is not caller:
+            self._outsiders[caller] = lease
 
     def _deadline(self, give_up_at: float) -> float:
         deadline = self._core.deadline(None)
@@ -133,29 +170,47 @@ class LockOperations:
         return self._acquire(give_up_at)
 
     def _acquire(self, give_up_at: float) -> Op[bool]:
-        while not (acquired := (yield from self._attempt(give_up_at))):
-            if monotonic() >= give_up_at:
-                return False
-            if acquired is None:
-                yield from self._await_change(give_up_at)
-        return True
+        caller = _caller()
+        try:
+            for attempt in itertools.count():
+                with self._core.waiting_slot() as may_wait:
+                    acquired = yield from self._attempt(give_up_at, may_wait)
+                    if acquired or monotonic() >= give_up_at:
+                        break
+                    if acquired is None and may_wait:
+                        yield from self._await_change(give_up_at)
+                if not may_wait:
+                    yield from self._poll(give_up_at, attempt)
+            return bool(acquired)
+        finally:
+            self._exclude(caller)
 
-    def _attempt(self, give_up_at: float) -> Op[bool | None]:
+    def _poll(self, give_up_at: float, attempt: int) -> Op[None]:
+        """Waits without a connection of its own, until the lock is free or another waiter has given up its slot."""
+        while monotonic() < give_up_at:
+            yield backoff(attempt := attempt + 1, give_up_at - monotonic())
+            with self._core.waiting_slot() as may_wait:
+                if may_wait:
+                    return
+            if (yield from self._keys._read(self._key, None, self._deadline(give_up_at))).status != 200:
+                return
+
+    def _attempt(self, give_up_at: float, may_wait: bool) -> Op[bool | None]:
         """Returns whether the lock was acquired, or None if it is taken and the request did not wait."""
-        began, idempotency_key, pid = monotonic(), self._core.idempotency_key(), os.getpid()
+        began, idempotency_key, pid = uptime(), self._core.ordinary_key(), os.getpid()
         lease = None
         try:
-            waited = (yield from self._wait_in_line(idempotency_key, give_up_at)) if give_up_at else None
+            waited = (yield from self._wait_in_line(idempotency_key, give_up_at)) if give_up_at and may_wait else None
             response = waited or (yield from self._create(idempotency_key, self._deadline(give_up_at)))
             if response.status == 412:
                 return False if waited else None
-            lease = Lease(revision_of(response), began + self._ttl, self._core.process)
+            lease = Lease(revision_of(response), began + self._ttl, self._core.process, weakref.ref(_caller()))
             # After a long wait, little of the lease may be certain.
-            while lease.valid_until and monotonic() > lease.valid_until - self._ttl / 2:
+            while lease.valid_until and uptime() > lease.valid_until - self._ttl / 2:
                 yield from self._renew(lease, self._deadline(give_up_at))
             if not lease.valid_until:
                 return False
-            lease.cancel_renewal = self._runtime.spawn(self._keep(lease))
+            lease.cancel_renewal = self._runtime.spawn(_keep(self, lease))
             self._take_over(lease)
             return True
         except BaseException as error:
@@ -165,7 +220,7 @@ class LockOperations:
             if lease:
                 lease.has_ended, lease.valid_until = True, 0
                 self._clean_up(self._delete(lease.revision))
-            elif not isinstance(error, (RefusedError, UnavailableError)):
+            elif idempotency_key and not isinstance(error, (RefusedError, UnavailableError)):
                 self._clean_up(self._withdraw(idempotency_key))
             raise
 
@@ -173,25 +228,22 @@ class LockOperations:
         return dumps(f"{socket.gethostname()}:{os.getpid()}" if self._name is None else self._name).encode()
 
     def _wait_in_line(self, idempotency_key: str, give_up_at: float) -> Op[Response | None]:
-        """Returns None if the nodes or the map's mode do not support waiting writes.
-
-        The request bypasses the write window and the lanes, where it could block the holder's renewal or release.
-        """
-        core, version = self._core, self._core.writes.version
-        response = yield from core.call(
-            "PUT", self._path, ttl_parameters(self._ttl), self._deadline(give_up_at), None,
-            f"Content-Type: {TEXT_TYPE}\r\nIf-None-Match: *\r\n{idempotency_key}", self._value(),
-            waits_until=min(give_up_at, monotonic() + MAX_WAIT))
-        if response.status < 300 and response.tag:
-            core.writes.record(self._keys.name, self._key, response.tag, version)
+        """Returns None if the nodes or the map's mode do not support waiting writes."""
+        call = self._creation(self._deadline(give_up_at))
+        call.kind, call.waits_until = _WAITING_WRITE, min(give_up_at, monotonic() + MAX_WAIT)
+        response = yield from self._keys._write(self._key, call, self._core.write_with_key(call, idempotency_key))
         return None if response.status == 400 or response.needs_upgrade else response
 
+    def _creation(self, deadline: float) -> Call:
+        return self._keys._write_call("PUT", self._key, ttl_parameters(self._ttl), deadline, None, "absent",
+                                      self._value(), f"Content-Type: {TEXT_TYPE}\r\n")
+
     def _create(self, idempotency_key: str, deadline: float) -> Op[Response]:
-        return self._keys._write("PUT", self._key, ttl_parameters(self._ttl), deadline, None, "absent", self._value(),
-                                 f"Content-Type: {TEXT_TYPE}\r\n", idempotency_key)
+        call = self._creation(deadline)
+        return self._keys._write(self._key, call, self._core.write_with_key(call, idempotency_key))
 
     def _delete(self, revision: Revision) -> Op[Response]:
-        return self._keys._write("DELETE", self._key, "", self._core.deadline(None), None, revision)
+        return self._keys._change("DELETE", self._key, "", None, None, revision)
 
     def _withdraw(self, idempotency_key: str) -> Op[None]:
         """Repeating an attempt reveals its revision, and keeps it from being applied later."""
@@ -218,35 +270,40 @@ class LockOperations:
             return
         ttl = check(response).header(b"kvd-ttl")
         wait = max(0.001, min(POLL_SECONDS, give_up_at - monotonic(), int(ttl[:-2]) / 1000 if ttl else math.inf))
-        yield from self._core.call(
-            "GET", self._path, f"&wait={math.ceil(wait * 1000)}ms", self._deadline(give_up_at) + wait, None,
-            f'If-None-Match: "{revision_of(response)}"\r\n', has_timeout=False, wait=wait)
+        yield from self._core.call(self._keys._call(
+            _POLL, "GET", self._key, f"&wait={math.ceil(wait * 1000)}ms", self._deadline(give_up_at) + wait,
+            f'If-None-Match: "{revision_of(response)}"\r\n'))
 
     def _renew(self, lease: Lease, deadline: float) -> Op[None]:
-        began = monotonic()
-        response = yield from self._keys._write(
-            "POST", self._key, "&op=touch" + ttl_parameters(self._ttl), deadline, None, lease.revision)
+        began = uptime()
+        # It is repeatable, so it needs no idempotency key, and does not wait for the client's other writes.
+        response = yield from self._core.call(self._keys._write_call(
+            "POST", self._key, "&op=touch" + ttl_parameters(self._ttl), deadline, None, lease.revision))
         if response.status in (404, 412):
             lease.valid_until = 0
         else:
             check(response)
             lease.valid_until = began + self._ttl
 
-    def _keep(self, lease: Lease) -> Op[None]:
-        while lease.valid_until:
-            yield Sleep(max(0, lease.valid_until - self._ttl * 2 / 3 - monotonic()))
-            # A reported loss is final. Without a report, a late renewal can still show that the lock was never lost.
-            lost_at = lease.valid_until if self._on_lost else math.inf
-            if not lease.valid_until or monotonic() >= lost_at:
-                break
-            try:
-                yield from self._renew(lease, min(lost_at, monotonic() + self._ttl / 2))
-            except ClosedError:
-                return
-            except KVError as error:
-                logger.warning("Could not renew the lock %r: %s", self._key, error)
-                yield Sleep(max(0, min(self._ttl / 20, lost_at - monotonic())))
-        self._report_loss(lease)
+    def _maintain(self, lease: Lease) -> Op[float | None]:
+        """Renews the lease if that is due. Returns the seconds until the next call, or None once it has ended."""
+        # A reported loss is final. Without a report, a late renewal can still show that the lock was never lost.
+        lost_at = lease.valid_until if self._on_lost else math.inf
+        if self._core.is_closed:
+            return None
+        if not lease.valid_until or uptime() >= lost_at:
+            self._report_loss(lease)
+            return None
+        if (delay := lease.valid_until - self._ttl * 2 / 3 - uptime()) > 0:
+            return delay
+        try:
+            yield from self._renew(lease, monotonic() + min(lost_at - uptime(), self._ttl / 2))
+        except ClosedError:
+            return None
+        except KVError as error:
+            logger.warning("Could not renew the lock %r: %s", self._key, error)
+            return max(0, min(self._ttl / 20, lost_at - uptime()))
+        return 0
 
     def _report_loss(self, lease: Lease) -> None:
         def report(on_lost: Callable[[], object]) -> Op[None]:
@@ -274,7 +331,9 @@ class LockOperations:
             lease = self._held()
             lease.has_ended = True
             if not self._lost.pop(_caller(), None):
-                self._lease = self._holder = None
+                self._lease = None
+                if lease.holder() is _caller():
+                    self._outsiders[_caller()] = None
         pid = os.getpid()
         try:
             lease.cancel_renewal()
@@ -286,3 +345,16 @@ class LockOperations:
         if response.status in (404, 412):
             raise LockLostError(f"The lock {self._key!r} expired or was removed before it was released.")
         check(response)
+
+
+def _keep(lock: LockOperations | None, lease: Lease) -> Op[None]:
+    """Renews a lease for as long as somebody can still release it."""
+    assert lock
+    reference, key = weakref.ref(lock), lock._key
+    while lock := reference():
+        if (delay := (yield from lock._maintain(lease))) is None:
+            return
+        if not lease.needs_no_reference:
+            lock = None
+        yield Sleep(min(delay, MAX_SLEEP))
+    logger.warning("The lock %r was dropped without a release, and will expire.", key)

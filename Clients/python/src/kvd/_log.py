@@ -1,23 +1,33 @@
 """Ordered logs."""
 
+import dataclasses
 import json
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cache, cached_property
 from typing import Any, Generic, Literal, TypeVar
 
+from ._call import POLL_SECONDS, Call, Kind, check
 from ._codec import Codec, content_type, decode, dumps, scan_object, scanned_bytes, skip_separators
-from ._core import Core, check
-from ._effects import Emit, Items, Op, Runtime, iteration, operation
+from ._core import Core
+from ._effects import Emit, Items, Op, Runtime
 from ._errors import ClosedError
 from ._http import has_member, is_empty
+from ._keys import write_kind
+from ._methods import iteration, operation
 from ._types import Concern, Duration, check_name, concern_parameter, format_duration, parameter
-from ._windows import Ticket
 
 V = TypeVar("V")
 
-POLL_SECONDS = 3
-_is_page = has_member("messages")
+_READ = Kind("list", has_member("messages"), has_timeout=False, wait=2)
+_POLL = Kind(None, has_member("messages"), has_timeout=False, wait=POLL_SECONDS)
+_CONFIGURE = Kind("settings", has_member("keep"), is_write=True, has_timeout=False, wait=2)
+_DELETE = Kind("settings", is_empty, is_write=True, has_timeout=False, wait=2)
 _has_position = has_member("position")
+
+
+@cache
+def _append_kind(concern: Concern | None) -> Kind:
+    return dataclasses.replace(write_kind(concern), expected=_has_position)
 
 
 @dataclass(frozen=True)
@@ -64,11 +74,9 @@ class LogOperations(Generic[V]):
 
     def _append(self, value: V, concern: Concern | None, timeout: Duration | None) -> Op[int]:
         core, body = self._core, self._codec.encode(value)
-        headers = f"Content-Type: {content_type(self._codec, body)}\r\n" + core.idempotency_key()
-        deadline = core.deadline(timeout)
-        response = yield from core.in_window(Ticket(self._path, None, 1, deadline), core.call(
-            "POST", self._path, concern_parameter(concern), deadline, f"append {self.name} {concern}", headers, body,
-            is_grouped=concern in (None, "majority", 1, "synced"), expected=_has_position))
+        response = yield from core.write(Call(
+            _append_kind(concern), "POST", self._path, concern_parameter(concern), core.deadline(timeout),
+            f"Content-Type: {content_type(self._codec, body)}\r\n", body))
         return int(json.loads(check(response).body)["position"])
 
     @iteration
@@ -94,13 +102,12 @@ class LogOperations(Generic[V]):
             query = "&ids=cursor&limit=1000&read=committed" + parameter("from", cursor) + wait
             if follow:
                 try:
-                    response = yield from core.poll(self._path, query, POLL_SECONDS, _is_page)
+                    response = yield from core.poll(_POLL, self._path, query)
                 except ClosedError:
                     return
                 wait = f"&wait={POLL_SECONDS}s"
             else:
-                response = yield from core.call("GET", self._path, query, core.deadline(None), "list",
-                                                has_timeout=False, wait=2, expected=_is_page)
+                response = yield from core.call(Call(_READ, "GET", self._path, query, core.deadline(None)))
             page, messages = parse_page(check(response).body.decode())
             has_gap = has_gap or page.get("reset", False) or expected is not None and page["first"] > expected
             for message in messages:
@@ -116,15 +123,12 @@ class LogOperations(Generic[V]):
         """Replaces the retention limits: the number of messages, their age, and their size in bytes."""
         limits = {"messages": messages, "age": None if age is None else format_duration(age), "bytes": size}
         body = dumps({"keep": {name: limit for name, limit in limits.items() if limit is not None}}).encode()
-        check((yield from self._core.call("PUT", self._path, "", self._core.deadline(timeout), "settings",
-                                          self._core.idempotency_key(), body, has_timeout=False, wait=2,
-                                          expected=has_member("keep"))))
+        call = Call(_CONFIGURE, "PUT", self._path, "", self._core.deadline(timeout), body=body)
+        check((yield from self._core.write(call)))
 
     @operation
     def delete(self, *, timeout: Duration | None = None) -> Op[None]:
         """Deletes the log. It restarts at position 1."""
-        response = yield from self._core.call("DELETE", self._path, "", self._core.deadline(timeout), "settings",
-                                              self._core.idempotency_key(), has_timeout=False, wait=2,
-                                              expected=is_empty)
+        response = yield from self._core.write(Call(_DELETE, "DELETE", self._path, "", self._core.deadline(timeout)))
         if response.status != 404:
             check(response)

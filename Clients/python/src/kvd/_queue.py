@@ -8,12 +8,13 @@ from functools import cached_property
 from time import monotonic
 from typing import Any, Generic, Literal, TypeVar
 
+from ._call import POLL_SECONDS, Call, Kind, check
 from ._codec import decode, dumps, scanned_bytes
-from ._core import check
-from ._effects import Emit, Items, Op, iteration, operation
+from ._effects import Emit, Items, Op, backoff
 from ._http import Response, has_member, is_empty
 from ._keys import integer
-from ._log import POLL_SECONDS, LogOperations, parse_page
+from ._log import LogOperations, parse_page
+from ._methods import iteration, operation
 from ._types import (
     Concern, Duration, check_name, concern_parameter, format_duration, parameter, parse_duration, seconds,
     ttl_parameters)
@@ -26,6 +27,8 @@ QueueConcern = Literal["majority", "synced"]
 # Limits of the tickets in one request. Proxies commonly limit the request line to 8 KiB.
 MAX_TICKETS = 256
 MAX_TICKET_BYTES = 7000
+_TAKE = Kind("queue", has_member("messages"), is_write=True)
+_WAITING_TAKE = Kind(None, has_member("messages"), is_write=True)
 
 
 @dataclass(frozen=True)
@@ -80,6 +83,7 @@ class JobOperations(Delivery[V]):
     def __init__(self, queue: "QueueOperations[V, Any]", fields: dict[str, Any]) -> None:
         super().__init__(queue, fields)
         self._ticket: str = fields["ticket"]
+        self._core = queue._core
         self._runtime = queue._runtime
 
     @operation
@@ -113,12 +117,13 @@ class QueueOperations(Generic[V, J]):
     def __repr__(self) -> str:
         return f"<kvd.{type(self).__name__} {self.group} of {self._log.name}>"
 
-    def _call(self, method: str, query: str, member: str | None, timeout: Duration | None, headers: str = "",
-              body: bytes = b"") -> Op[Response]:
+    def _call(self, method: str, query: str, member: str | None, timeout: Duration | None, body: bytes = b"",
+              needs_key: bool = False) -> Op[Response]:
         """`member` is a member of the expected response, or None if that is empty."""
-        return self._core.call(method, self._log._path, self._query + query, self._core.deadline(timeout),
-                               "queue " + self._log.name, headers, body, has_timeout=method == "POST", wait=2,
-                               expected=has_member(member) if member else is_empty)
+        kind = Kind("queue", has_member(member) if member else is_empty, is_write=method != "GET",
+                    has_timeout=method == "POST", wait=2)
+        call = Call(kind, method, self._log._path, self._query + query, self._core.deadline(timeout), body=body)
+        return self._core.write(call) if needs_key else self._core.call(call)
 
     @operation
     def create(self, *, timeout: Duration | None = None, attempts: int | None = None, trim: bool = True,
@@ -152,16 +157,19 @@ class QueueOperations(Generic[V, J]):
         query = self._query + "&op=take" + integer("limit", limit) + ttl_parameters(ttl) + _sync_parameter(concern)
         give_up_at = math.inf if wait == math.inf else monotonic() + (seconds(wait) if wait else 0)
         # With the same key, a retry gets the jobs of a response that was lost.
-        headers = core.idempotency_key()
+        header, attempt = core.ordinary_key(), 0
         while True:
             poll = max(0, min(POLL_SECONDS, give_up_at - monotonic()))
-            response = yield from core.call(
-                "POST", self._log._path, query, core.deadline(timeout) + poll,
-                None if poll else "queue " + self._log.name, headers, expected=has_member("messages"),
-                waits_until=monotonic() + poll if poll else 0)
+            with core.waiting_slot() as may_wait:
+                call = Call(_TAKE, "POST", self._log._path, query, core.deadline(timeout))
+                if poll and may_wait:
+                    call.kind, call.deadline, call.waits_until = _WAITING_TAKE, call.deadline + poll, monotonic() + poll
+                response = yield from core.write_with_key(call, header)
             _, messages = parse_page(check(response).body.decode())
             if messages or monotonic() >= give_up_at:
                 return [self._job_type(self, message) for message in messages]
+            if not may_wait:
+                yield backoff(attempt := attempt + 1, give_up_at - monotonic())
 
     @operation
     def done(self, jobs: Iterable[J], *, concern: QueueConcern | None = None, timeout: Duration | None = None
@@ -179,11 +187,10 @@ class QueueOperations(Generic[V, J]):
 
     def _update(self, action: str, jobs: list[J], query: str, concern: QueueConcern | None, timeout: Duration | None
                 ) -> Op[list[J]]:
-        """Returns the stale jobs. Updates are repeatable, and idempotency keys would displace those of appends."""
+        """Returns the stale jobs. Updates are repeatable, so they need no idempotency key."""
         query += f"&{action}=" + ",".join(job._ticket for job in jobs) + _sync_parameter(concern)
         response = yield from self._call("POST", query, "stale", timeout)
-        # Only the message distinguishes this from a synced write without a data directory.
-        if response.status == 409 and "ticket" in response.reason:
+        if response.status == 409 and response.code == "stale-ticket":
             return jobs
         stale = set(json.loads(check(response).body)["stale"])
         return [job for job in jobs if job.position in stale]
@@ -224,13 +231,12 @@ class QueueOperations(Generic[V, J]):
     def _remove_dead(self, action: str, limit: int | None, concern: QueueConcern | None, timeout: Duration | None
                      ) -> Op[int]:
         query = f"&op={action}" + integer("limit", limit) + _sync_parameter(concern)
-        response = yield from self._call("POST", query, "count", timeout, self._core.idempotency_key())
+        response = yield from self._call("POST", query, "count", timeout, needs_key=True)
         return int(json.loads(check(response).body)["count"])
 
     @operation
     def delete(self, *, concern: QueueConcern | None = None, timeout: Duration | None = None) -> Op[None]:
         """Deletes the queue and its dead letters, but not the log. It requires the role `admin`."""
-        response = yield from self._call("DELETE", _sync_parameter(concern), None, timeout,
-                                         self._core.idempotency_key())
+        response = yield from self._call("DELETE", _sync_parameter(concern), None, timeout, needs_key=True)
         if response.status != 404:
             check(response)

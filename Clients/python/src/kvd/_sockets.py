@@ -20,6 +20,7 @@ T = TypeVar("T")
 # A connection that was idle for longer (seconds) is checked before it is used.
 TRUSTED_IDLE = 0.1
 SEND_BYTES = 256 << 10
+_IS_POSIX = os.name == "posix"
 
 
 class SilenceError(ProtocolError):
@@ -62,7 +63,20 @@ class Connection:
         self.idle_since = 0.0
         # The socket rounds its own copy, and setting that is a system call.
         self._timeout = 0.0
-        self._is_plain = os.name == "posix" and not isinstance(sock, ssl.SSLSocket)
+        self._tls: ssl.SSLObject | None = None
+
+    def start_tls(self, context: ssl.SSLContext, server_name: str, deadline: float) -> None:
+        """Uses memory buffers, since a context cannot wrap the sockets of gevent if it is older than the patch."""
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=server_name)
+        silence = self.address.connect_timeout
+        while True:
+            try:
+                self._tls.do_handshake()
+                return
+            except ssl.SSLWantReadError:
+                self._send(self._outgoing.read(), silence, deadline)
+                self._incoming.write(self._receive(silence, deadline))
 
     def close(self) -> None:
         # Sends nothing if another process has the socket too.
@@ -70,14 +84,20 @@ class Connection:
 
     def interrupt(self) -> None:
         with contextlib.suppress(OSError):
-            # SSLSocket.shutdown would discard the TLS state that another thread is using.
-            socket.socket.shutdown(self.socket, socket.SHUT_RDWR)
+            self.socket.shutdown(socket.SHUT_RDWR)
 
     def send(self, data: bytes, silence: float, deadline: float) -> None:
+        if not self._tls:
+            return self._send(data, silence, deadline)
+        for start in range(0, len(data), SEND_BYTES):
+            self._tls.write(data[start:start + SEND_BYTES])
+            self._send(self._outgoing.read(), silence, deadline)
+
+    def _send(self, data: bytes, silence: float, deadline: float) -> None:
         try:
             try:
                 # A socket with a timeout is non-blocking, and its `send` would call poll first.
-                sent = os.write(self.socket.fileno(), data) if self._is_plain else 0
+                sent = os.write(self.socket.fileno(), data) if _IS_POSIX else 0
             except BlockingIOError:
                 sent = 0
             while sent < len(data):
@@ -87,10 +107,22 @@ class Connection:
             self.generation = -1
 
     def receive(self, silence: float, deadline: float) -> list[Response]:
-        data = self._wait(self.socket.recv, 1 << 16, silence, deadline)
-        if not data:
-            raise ProtocolError("The connection was closed.")
+        data = self._receive(silence, deadline)
+        if self._tls:
+            self._incoming.write(data)
+            records = []
+            with contextlib.suppress(ssl.SSLWantReadError, ssl.SSLZeroReturnError):
+                while record := self._tls.read(1 << 14):
+                    records.append(record)
+                    if not self._incoming.pending:
+                        break
+            data = b"".join(records)
         return self.parser.feed(data)
+
+    def _receive(self, silence: float, deadline: float) -> bytes:
+        if data := self._wait(self.socket.recv, 1 << 17, silence, deadline):
+            return data
+        raise ProtocolError("The connection was closed.")
 
     def _wait(self, function: Callable[[Any], T], argument: Any, silence: float, deadline: float) -> T:
         now = monotonic()
@@ -114,7 +146,7 @@ class Connection:
         self._timeout = 0
         self.socket.settimeout(0)
         try:
-            socket.socket.recv(self.socket, 1, socket.MSG_PEEK)
+            self.socket.recv(1, socket.MSG_PEEK)
         except OSError as error:
             return isinstance(error, BlockingIOError)
         return False
@@ -124,22 +156,21 @@ class Interruption(BaseException):
     """Carries a TimeoutError of a signal handler past the code that handles errors of sockets."""
 
 
-def open_socket(address: Address, deadline: float) -> socket.socket:
+def open_socket(address: Address, deadline: float) -> tuple[socket.socket, str]:
+    """Returns a socket and the IP address of its peer."""
     try:
         hosts = resolve(address).result(max(0, deadline - monotonic()))
     except futures.TimeoutError:
         raise ProtocolError("The name lookup timed out.") from None
     error = OSError("No address was found.")
-    # After a failure, starts with another of the name's addresses.
-    start = address.failures % len(hosts)
-    for host in hosts[start:] + hosts[:start]:
+    for host in address.order(hosts):
         try:
             timeout = max(0.001, min(address.connect_timeout, deadline - monotonic()))
             sock = socket.create_connection((host, address.port), timeout)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            return sock
+            return sock, host
         except OSError as caught:
-            error = caught
+            error = SilenceError(TIMED_OUT) if isinstance(caught, TimeoutError) else caught
     raise error
 
 

@@ -67,7 +67,8 @@ class Settings:
 
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
-_PLAIN_KEY = re.compile(r"[\w:-][\w:.-]*", re.ASCII)
+# Only these keys are safe in a path. Proxies decode paths, merge slashes and resolve dots in them.
+is_plain_key = re.compile(r"[\w:-][\w:.-]*", re.ASCII).fullmatch
 _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
@@ -87,9 +88,7 @@ def check_key(key: str) -> str:
 
 
 def quote_key(key: str) -> str:
-    if isinstance(key, str) and _PLAIN_KEY.fullmatch(key):
-        return key
-    # Dots are escaped because proxies remove the path segments "." and "..".
+    # Nodes before 0.5.0 need the key in the path, where escaped dots get past some proxies.
     return quote(check_key(key), safe="").replace(".", "%2E")
 
 

@@ -1,25 +1,39 @@
 """The changes of a map, as an iterator and as a live copy."""
 
+import dataclasses
 import json
-import math
+import re
 from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from dataclasses import dataclass, field
 from functools import cached_property
+from time import monotonic
 from typing import Any, Generic, TypeVar
 
-from ._cluster import logger
-from ._codec import Codec, decode, scan_object, scanned_bytes
-from ._core import Core, backoff, check
-from ._effects import Emit, Failure, Invoke, Items, Op, Read, Runtime, iteration, operation
+from ._bulk import BulkOperations
+from ._call import Kind, check
+from ._clock import uptime
+from ._cluster import TIMED_OUT
+from ._codec import JSON_TYPE, Codec, decode, scan_object, scanned_bytes
+from ._effects import WATCH_INTERVAL, Emit, Failure, Invoke, Items, Op, Read, backoff
 from ._errors import ClosedError, DecodeError, KVError, UnavailableError
+from ._events import logger
 from ._http import Subscription, is_event_stream
-from ._keys import KeyOperations
+from ._methods import iteration, operation
 from ._types import Duration, Revision, parameter
 
 V = TypeVar("V")
 
 # Nodes send a comment at least every 15 seconds.
 STREAM_SILENCE = 20.0
+# Seconds for which a stream stays at an address that the client no longer prefers.
+MIN_STAY = 10.0
+# A replica that has not read its stream for this many seconds cannot tell how old the bytes in it are.
+MAX_PAUSE = 3.0
+
+_STREAM = Kind(None, is_event_stream, has_timeout=False, wait=2, is_stream=True)
+# The usual event: a key without escapes, and a value that is stored as JSON.
+_JSON_PUT = re.compile(r'event: put\ndata: \{"key":"([^"\\]*)","revision":"(\d+)-(\d+)-(\d+)",'
+                       r'"type":"application/json","value":(?!")(.*)\}')
 
 
 @dataclass(frozen=True)
@@ -59,12 +73,18 @@ class Mark:
 class Watcher(Generic[V]):
     """Reads the event stream of a map, and reopens it when it ends."""
 
-    def __init__(self, core: Core, name: str, prefix: str, cursor: str | None, codec: Codec[V]) -> None:
+    def __init__(self, values: BulkOperations[V], prefix: str, cursor: str | None) -> None:
         self.is_current = False
-        self._core = core
-        self._query = parameter("map", name) + parameter("prefix", prefix or None)
+        self._values = values
+        self._core = values._core
+        self._query = parameter("map", values.name) + parameter("prefix", prefix or None)
         self._cursor = cursor
-        self._codec = codec
+        self._codec = values._codec
+        self._opened_at = 0.0
+        # Since when it has waited in vain, or None.
+        self._silent_since: float | None = None
+        # The keys of parsed changes whose stored bytes may differ from those in the stream.
+        self._inexact: list[str] = []
         self._subscription: Subscription | None = None
         self._buffer = bytearray()
         self._failures = 0
@@ -77,33 +97,75 @@ class Watcher(Generic[V]):
         self._buffer.clear()
 
     def read(self, deadline: float | None = None) -> Op[list[Change[V] | Gap | Mark]]:
-        """Waits for events. The list is empty after a failure, or if only a part of an event has arrived."""
+        """Waits briefly for events."""
         subscription = self._subscription = self._subscription or (yield from self._open(deadline))
-        data = yield Read(subscription, STREAM_SILENCE, deadline or math.inf)
-        if isinstance(data, Failure):
-            self.close()
-            self._failures = max(1, self._failures)
+        if not (data := (yield from self._receive(subscription))):
             return []
         searched = max(0, len(self._buffer) - 1)
         self._buffer += data
         end = self._buffer.rfind(b"\n\n", searched)
         if end < 0:
             return []
-        text = self._buffer[:end].decode()
+        text, cursor = self._buffer[:end].decode(), self._cursor
         del self._buffer[:end + 2]
-        return [event for block in text.split("\n\n") if (event := self._parse(block))]
+        events = [event for block in text.split("\n\n") if (event := self._parse(block))]
+        return (yield from self._restore_bytes(events, cursor)) if self._inexact else events
+
+    def _receive(self, subscription: Subscription) -> Op[bytes]:
+        """Closes the stream if it has failed, or should move to another address."""
+        cluster, monitor, address = self._core.cluster, self._core.monitor, subscription.address
+        now = monotonic()
+        if now >= monitor.due:
+            monitor.run(now)
+        if self.is_current and address is not cluster.current and cluster.current.is_connected \
+                and now > self._opened_at + MIN_STAY:
+            self.close()
+            return b""
+        since = self._silent_since = self._silent_since or now
+        data: bytes | Failure = yield Read(subscription, WATCH_INTERVAL)
+        if data == b"" and (monitor.is_lost(address, since) or monotonic() > since + STREAM_SILENCE):
+            data = Failure(TIMED_OUT, True)
+        if isinstance(data, Failure):
+            if data.was_sent and not self._core.is_closed:
+                cluster.fail(address, since, data.reason)
+            self.close()
+            self._failures = max(1, self._failures)
+            return b""
+        if data:
+            self._silent_since = None
+        return data
+
+    def _restore_bytes(self, events: list[Change[V] | Gap | Mark], cursor: str | None
+                       ) -> Op[list[Change[V] | Gap | Mark]]:
+        """A stream has spaces in place of the line breaks in JSON, so the values are read again."""
+        keys, self._inexact = self._inexact, []
+        try:
+            parts = yield from self._values._read_batches(keys, "committed", self._core.deadline(None))
+        except KVError:
+            self.close()
+            self._cursor, self._failures = cursor, 1
+            return []
+        stored = {(key, each.version): each.body for some, results in parts
+                  for key, each in zip(some, results.rows()) if each.status == 200}
+        return [dataclasses.replace(event, _data=stored.get((event.key, event.revision), event._data))
+                if isinstance(event, Change) and event.revision else event for event in events]
 
     def _open(self, deadline: float | None) -> Op[Subscription]:
         if self._failures:
             yield backoff(self._failures)
         self._failures += 1
         query = self._query + parameter("from", self._cursor)
-        response = check((yield from self._core.poll("/v1/watch", query, 2, is_event_stream, True, deadline)))
+        response = check((yield from self._core.poll(_STREAM, "/v1/watch", query, deadline)))
         if not response.subscription:
             raise UnavailableError("The response is not an event stream. A proxy may be buffering it.")
+        self._opened_at, self._silent_since = monotonic(), None
         return response.subscription
 
     def _parse(self, block: str) -> Change[V] | Gap | Mark | None:
+        if self._codec.content_type == JSON_TYPE and (match := _JSON_PUT.fullmatch(block)):
+            key, partition, epoch, offset, source = match.groups()
+            revision = tuple.__new__(Revision, (int(partition), int(epoch), int(offset)))
+            return Change(key, revision, self._cursor, source.encode(), self._codec)
         fields = {name: value for name, _, value in (line.partition(": ") for line in block.split("\n"))}
         self._cursor = fields.get("id", self._cursor)
         event = fields.get("event")
@@ -117,35 +179,42 @@ class Watcher(Generic[V]):
             return None
         members, _ = scan_object(fields["data"])
         data = scanned_bytes(members) if event == "put" else None
+        if data and b" " in data and members.get("type") == JSON_TYPE != self._codec.content_type:
+            self._inexact.append(members["key"])
         return Change(members["key"], Revision.parse(members["revision"]), self._cursor, data, self._codec)
 
 
 class Replica(Mapping[str, V]):
     """A read-only copy of a map that is kept up to date in the background. Reading it never waits."""
 
-    def __init__(self, core: Core, runtime: Runtime, name: str, prefix: str, codec: Codec[V],
+    def __init__(self, values: BulkOperations[V], prefix: str,
                  on_change: Callable[[Change[V]], object] | None) -> None:
         # Why the updates are refused, such as a revoked token. They are retried.
         self.error: KVError | None = None
-        self._core = core
-        self._runtime = runtime
-        self._name = name
+        self._source = values
+        self._core = values._core
+        self._name = values.name
         self._prefix = prefix
-        self._codec = codec
+        self._codec = values._codec
         self._on_change = on_change
         self._values: dict[str, V] = {}
         self._revisions: dict[str, Revision] = {}
         # Keys from before a gap. Those that are not sent again before the next mark were deleted.
         self._unconfirmed: set[str] = set()
-        self._watcher = Watcher(core, name, prefix, None, codec)
-        self._process: object = core.process
+        self._watcher = Watcher(values, prefix, None)
+        # In `uptime`: when the stream was last read, and until when that keeps the copy current.
+        self._read_at = uptime()
+        self._current_until = 0.0
+        self._was_paused = False
+        self._process: object = self._core.process
         self._cancel: Callable[[], object] | None = None
 
     @property
     def is_stale(self) -> bool:
-        """Whether the copy is disconnected, catching up or closed."""
+        """Whether the copy is disconnected, catching up or closed, or its updates have been paused."""
         self._current()
-        return not self._watcher.is_current or not self._cancel or self._core.is_closed
+        return (uptime() > self._current_until or not self._watcher.is_current or not self._cancel
+                or self._core.is_closed)
 
     @property
     def undecodable_keys(self) -> set[str]:
@@ -197,20 +266,24 @@ class Replica(Mapping[str, V]):
             with self._core.writes.lock:
                 if self._process is not self._core.process:
                     # The background task did not survive a fork.
-                    self._watcher = Watcher(self._core, self._name, self._prefix, None, self._codec)
+                    self._watcher = Watcher(self._source, self._prefix, None)
                     self._unconfirmed = set(self._revisions) | set(self._values)
                     self._start()
         return self._values
 
     def _start(self) -> None:
         self._process = self._core.process
-        self._cancel = self._runtime.spawn(self._follow(self._watcher))
+        self._cancel = self._source._runtime.spawn(self._follow(self._watcher))
 
-    def _load(self, deadline: float) -> Op[None]:
+    def _load(self, timeout: Duration | None) -> Op[None]:
+        deadline, size = self._core.deadline(timeout), 0
         try:
             while not self._watcher.is_current:
-                for event in (yield from self._watcher.read(deadline)):
-                    self._apply(event)
+                if monotonic() >= deadline:
+                    raise UnavailableError(f"The call timed out. The replica has {size} keys, and gets no more.")
+                self._update(self._watcher, (yield from self._watcher.read(deadline)))
+                if len(self._revisions) > size:
+                    deadline, size = self._core.deadline(timeout), len(self._revisions)
         except BaseException:
             self._watcher.close()
             raise
@@ -219,8 +292,7 @@ class Replica(Mapping[str, V]):
     def _follow(self, watcher: Watcher[V]) -> Op[None]:
         try:
             while True:
-                changes = [change for event in (yield from self._read(watcher)) for change in self._apply(event)]
-                for change in changes:
+                for change in self._update(watcher, (yield from self._read(watcher))):
                     try:
                         if self._on_change and self._cancel:
                             yield Invoke(self._on_change, change)
@@ -243,6 +315,19 @@ class Replica(Mapping[str, V]):
             return []
         self.error = None
         return events
+
+    def _update(self, watcher: Watcher[V], events: list[Change[V] | Gap | Mark]) -> list[Change[V]]:
+        """Applies events, and judges whether the copy is current. Returns the changes."""
+        changes = [change for event in events for change in self._apply(event)]
+        now = uptime()
+        self._was_paused |= now > self._read_at + MAX_PAUSE
+        self._read_at = now
+        if self._was_paused and watcher.is_current:
+            # The connection may also have been dropped without notice. Only a new one shows what is current.
+            self._was_paused = False
+            watcher.close()
+        self._current_until = now + MAX_PAUSE if watcher.is_current else 0
+        return changes
 
     def _apply(self, event: Change[V] | Gap | Mark) -> list[Change[V]]:
         """Returns the changes that the event makes to the copy."""
@@ -269,14 +354,14 @@ class Replica(Mapping[str, V]):
         return [event]
 
 
-class WatchOperations(KeyOperations[V]):
+class WatchOperations(BulkOperations[V]):
     @iteration
     def changes(self, prefix: str = "", *, cursor: str | None = None) -> Items[Change[V] | Gap]:
         """Iterates over the existing keys and then every change, until the iterator or the client is closed.
 
         `cursor` resumes from an earlier change. "now" skips the keys that exist when the iteration starts.
         """
-        watcher = Watcher(self._core, self.name, prefix, cursor, self._codec)
+        watcher = Watcher(self, prefix, cursor)
         try:
             while True:
                 for event in (yield from watcher.read()):
@@ -290,7 +375,10 @@ class WatchOperations(KeyOperations[V]):
     @operation
     def replica(self, prefix: str = "", *, on_change: Callable[[Change[V]], Any] | None = None,
                 timeout: Duration | None = None) -> Op[Replica[V]]:
-        """Loads a live copy of the map. `on_change` is called in the background after each later change."""
-        replica = Replica(self._core, self._runtime, self.name, prefix, self._codec, on_change)
-        yield from replica._load(self._core.deadline(timeout))
+        """Loads a live copy of the map. `on_change` is called in the background after each later change.
+
+        `timeout` limits the time without progress.
+        """
+        replica = Replica(self, prefix, on_change)
+        yield from replica._load(timeout)
         return replica
