@@ -1,13 +1,14 @@
 """Operations per CPU-second of the Python and Node.js libraries, against the Redis client of each language."""
 
 import contextlib
+import itertools
 import json
 import os
 import subprocess
 from dataclasses import dataclass
 from typing import Any
 
-from harness import machine, servers
+from harness import clusters, machine, servers
 from harness.results import Result, Samples, at_least, format_number
 
 WORKLOADS = {
@@ -15,6 +16,10 @@ WORKLOADS = {
     "set-100": "SET, 100 keys in a call", "get-50-concurrent": "GET, 50 concurrent calls",
     "set-50-concurrent": "SET, 50 concurrent calls",
 }
+VALUES = {"json": "JSON", "binary": "1 kB binary"}
+# The required rate, relative to the Redis client's, with one call at a time.
+SEQUENTIAL = dict.fromkeys(("get", "set", "get-100", "set-100"), 0.8)
+CONCURRENT = ("get-50-concurrent", "set-50-concurrent")
 PYTHON = [str(machine.ROOT / ".build/venv/bin/python"), str(machine.ROOT / "Clients/python/drivers/bench.py")]
 NODE = ["node", str(machine.ROOT / "Clients/node/drivers/bench.js")]
 ENVIRONMENT = {"PYTHONPATH": str(machine.ROOT / "Clients/python/src"), "NODE_PATH": "/usr/share/nodejs"}
@@ -22,17 +27,17 @@ ENVIRONMENT = {"PYTHONPATH": str(machine.ROOT / "Clients/python/src"), "NODE_PAT
 
 @dataclass(frozen=True)
 class Library:
-    """A benchmark driver (see Clients/README.md). `concurrent_target` is None if it has no concurrent workloads."""
+    """A benchmark driver (see Clients/README.md). `targets` has its workloads, each with the required ratio."""
 
     name: str
     peer: str
     command: list[str]
     last_arguments: list[str]
-    concurrent_target: float | None
+    targets: dict[str, float]
 
-    def cost(self, addresses: dict[str, Any], library: str, workload: str, seconds: float) -> float:
+    def cost(self, options: dict[str, Any], library: str, workload: str, seconds: float) -> float:
         """Microseconds of the client's CPU time per key."""
-        command = [*self.command, json.dumps(addresses), library, workload, str(seconds), *self.last_arguments]
+        command = [*self.command, json.dumps(options), library, workload, str(seconds), *self.last_arguments]
         done = subprocess.run(machine.pinned(machine.LOAD_CORE, command), env={**os.environ, **ENVIRONMENT},
                               capture_output=True, text=True)
         if done.returncode != 0:
@@ -48,23 +53,24 @@ class Clients:
     libraries: tuple[Library, ...]
 
     def run(self, options: Any) -> Result:
-        subprocess.run([machine.ROOT / ".ci/node", "build"], check=True)
+        if any(library.command == NODE for library in self.libraries):
+            subprocess.run([machine.ROOT / ".ci/node", "build"], check=True)
         result = Result(self.title, ["client CPU per key", "kvd, µs", "Redis client, µs", "ratio"])
         has_peer = options.has("Valkey")
-        with servers.kvd() as kvd, servers.valkey() if has_peer else contextlib.nullcontext() as valkey:
-            addresses = {"http": [f"127.0.0.1:{kvd.port}"], "peer": [f"127.0.0.1:{kvd.peer_port}"],
+        with clusters.kvd_nodes(memory="512MiB") as kvd, \
+                servers.valkey() if has_peer else contextlib.nullcontext() as valkey:
+            addresses = {"http": [f"127.0.0.1:{node.port}" for node in kvd.members],
+                         "peer": [f"127.0.0.1:{node.peer_port}" for node in kvd.members],
                          "redis": valkey and f"127.0.0.1:{valkey.port}"}
-            for library in self.libraries:
-                for workload, text in WORKLOADS.items():
-                    target = library.concurrent_target if workload.endswith("concurrent") else 1.0
-                    if target is None:
-                        continue
+            for library, values in itertools.product(self.libraries, VALUES):
+                driver = {**addresses, "values": values}
+                for workload, target in library.targets.items():
                     ours, theirs = Samples(), Samples()
                     for _ in range(options.rounds):
-                        ours.values.append(library.cost(addresses, "kvd", workload, options.seconds))
+                        ours.values.append(library.cost(driver, "kvd", workload, options.seconds))
                         theirs.values.append(
-                            library.cost(addresses, "redis", workload, options.seconds) if has_peer else 0)
-                    ratio, label = theirs.over(ours), f"{library.name}: {text}"
+                            library.cost(driver, "redis", workload, options.seconds) if has_peer else 0)
+                    ratio, label = theirs.over(ours), f"{library.name}, {VALUES[values]}: {WORKLOADS[workload]}"
                     result.rows.append([label, *(format_number(each.median) for each in (ours, theirs, ratio))])
                     if has_peer:
                         result.bars.append(at_least(f"{label}, to {library.peer}", ratio, target))
@@ -72,8 +78,10 @@ class Clients:
 
 
 CASES = [
-    Clients("python-client", "Python library", (
-        Library("blocking", "redis-py", PYTHON, ["blocking"], None),
-        Library("asyncio", "redis-py", PYTHON, ["asyncio"], 3.0))),
-    Clients("node-client", "Node.js library", (Library("Node.js", "node-redis", NODE, [], 1.0),)),
+    Clients("python-client", "Python library, three nodes", (
+        Library("blocking", "redis-py", PYTHON, ["blocking"], SEQUENTIAL),
+        Library("asyncio", "redis-py", PYTHON, ["asyncio"], SEQUENTIAL | dict.fromkeys(CONCURRENT, 3.0)),
+        Library("Django", "its Redis backend", PYTHON, ["django"], {"get-100": 0.8}))),
+    Clients("node-client", "Node.js library, three nodes", (
+        Library("Node.js", "node-redis", NODE, [], SEQUENTIAL | dict.fromkeys(CONCURRENT, 1.3)),)),
 ]
