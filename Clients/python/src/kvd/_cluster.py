@@ -236,7 +236,13 @@ class Cluster:
 
     def alternative(self, used: Address) -> Address:
         """Returns an address for a call that `used` cannot serve."""
-        for addresses in self.configured, self.learned:
+        learned = self.learned
+        if not used.is_direct:
+            # The members behind a load balancer are often unreachable, so they are checked before they get a call.
+            for address in learned:
+                address.is_wanted = not address.is_connected and not address.failures
+            learned = [address for address in learned if address.is_connected]
+        for addresses in self.configured, learned:
             if others := [other for other in addresses if other is not used and not other.failures]:
                 return random.choice([other for other in others if other.is_connected] or others)
         return self.current

@@ -161,6 +161,9 @@ class HandlerOperations(KeyOperations[V]):
         if concurrency < 1:
             raise ValueError("concurrency must be at least 1.")
         yield Parallel([self._work(type, serve) for _ in range(concurrency)])
+        if self._core.jobs.is_draining:
+            # The program may exit as soon as this returns.
+            yield from self._core.jobs.drain()
 
     def _work(self, type: str, serve: Callable[[Job], Op[str]]) -> Op[None]:
         query = parameter("handle", type) + f"&wait={POLL_SECONDS}s"
