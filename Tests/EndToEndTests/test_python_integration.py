@@ -313,3 +313,24 @@ def test_stored_json_keeps_its_whitespace(kv, node, space, map_path):
     values = kv.map(space, kvd.BYTES)
     assert values.replica()["k"] == next(values.changes()).value == text
     assert next(kv.log(space, kvd.BYTES).messages()).value == text
+
+
+def test_an_iterator_skips_the_changes_that_a_reopened_stream_repeats(connect, kv, node, space):
+    values = kv.map(space)
+    values.set("a", 1)
+    with Proxy(node) as proxy:
+        changes = connect(proxy.address).map(space).changes()
+        assert next(changes).key == "a"
+        values.set("b", 1)
+        assert next(changes).key == "b"
+        # Without later marks, the stream resumes before the next change.
+        proxy.on_response = lambda data: data.replace(b"event: mark\nid:", b"event: none\nno:")
+        values.set("c", 1)
+        assert next(changes).key == "c"
+        proxy.restore()
+        proxy.disconnect()
+        following = background(next, changes)
+        until(lambda: sum(b"/v1/watch" in data for data in proxy.requests) > 1, "the stream is reopened")
+        values.replica().close()
+        values.set("d", 1)
+        assert following.result(10).key == "d"

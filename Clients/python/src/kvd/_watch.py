@@ -29,6 +29,7 @@ STREAM_SILENCE = 20.0
 MIN_STAY = 10.0
 # A replica that has not read its stream for this many seconds cannot tell how old the bytes in it are.
 MAX_PAUSE = 3.0
+MAX_REMEMBERED = 10_000
 
 _STREAM = Kind(None, is_event_stream, has_timeout=False, wait=2, is_stream=True)
 # The usual event: a key without escapes, and a value that is stored as JSON.
@@ -362,9 +363,17 @@ class WatchOperations(BulkOperations[V]):
         `cursor` resumes from an earlier change. "now" skips the keys that exist when the iteration starts.
         """
         watcher = Watcher(self, prefix, cursor)
+        # The changes since the last mark, which a stream repeats when it is reopened.
+        delivered: set[tuple[str, Revision | None, bool]] = set()
         try:
             while True:
                 for event in (yield from watcher.read()):
+                    if not isinstance(event, Change):
+                        delivered.clear()
+                    elif (change := (event.key, event.revision, event.is_deleted)) in delivered:
+                        continue
+                    elif len(delivered) < MAX_REMEMBERED:
+                        delivered.add(change)
                     if not isinstance(event, Mark):
                         yield Emit(event)
         except ClosedError:
