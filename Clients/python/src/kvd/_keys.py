@@ -171,6 +171,8 @@ class KeyOperations(Generic[V]):
              condition: Condition | None) -> Call:
         body = self._codec.encode(value)
         headers = _TEXT_HEADER if self._is_json and body[:1] in TEXT_STARTS else self._type_header
+        if concern is None and condition is None and self._core.modes.get(self.name) != "checked":
+            return self._call(_WRITE, "PUT", key, query, deadline, headers, body)
         return self._write_call("PUT", key, query, deadline, concern, condition, body, headers)
 
     def _change(self, method: str, key: str, query: str, timeout: Duration | None, concern: Concern | None,
