@@ -106,14 +106,18 @@ import KVClientCore
     private let connections = Meter(label: "kvd_client_connections")
     private let repeated = Counter(label: "kvd_client_operations_repeated_total")
     /// The addresses of open connections; nil once the client is closed.
-    private let open = Mutex<Set<String>?>([])
+    private let open = Mutex<[String]?>([])
 
     func tell(_ event: ClientEvent) {
       switch event {
       case .connected(let address):
-        open.withLock { if $0?.insert(address).inserted ?? false { connections.increment() } }
+        open.withLock { if $0?.append(address) != nil { connections.increment() } }
       case .disconnected(let address, _):
-        open.withLock { if $0?.remove(address) != nil { connections.decrement() } }
+        open.withLock { open in
+          guard let index: Int = open?.firstIndex(of: address) else { return }
+          open?.remove(at: index)
+          connections.decrement()
+        }
       case .repeated(let count, _): repeated.increment(by: count)
       default: break
       }

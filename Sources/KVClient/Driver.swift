@@ -170,13 +170,13 @@ final class Driver: Backend, TaskExecutor {
     _ = write(bell, &one, 1)
   }
 
-  /// Milliseconds of a clock that never goes back.
+  /// Milliseconds of a clock that never goes back, and continues while the machine is suspended.
   static func now() -> UInt64 { nanoseconds() / 1_000_000 }
 
   /// Nanoseconds of the same clock.
   static func nanoseconds() -> UInt64 {
     var time = timespec()
-    clock_gettime(CLOCK_MONOTONIC, &time)
+    clock_gettime(Platform.continuousClock, &time)
     return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
   }
 }

@@ -69,6 +69,8 @@ public struct KVResult<Value: Sendable>: Sendable {
   public let revision: KVRevision?
   /// What was read, or the sum of an increment; nil if there is none, and of any other write.
   public let value: Value?
+  /// Why `value` is nil although there is one. A batch that writes has been applied, so it does not throw this error.
+  public let decodingError: (any Error)?
 }
 
 extension KVMap {
@@ -76,7 +78,8 @@ extension KVMap {
   /// done, the error says which and why. With `get` alone it reads keys as they were at one moment.
   ///
   /// The map must have the mode `atomic`: `PUT /v1/maps/bank` with `{"mode":"atomic"}`, once. What a batch
-  /// writes takes at most 32 KiB, and what it answers 4 KiB.
+  /// writes takes at most 32 KiB, and its results 1 MiB. If it writes and they exceed 4 KiB, nodes don't keep them
+  /// for a retry, so a lost reply causes ``KVError/unknownOutcome(reason:)``.
   public func batch(
     _ steps: [KVStep<Value>], concern: KVConcern = .majority
   ) async throws -> [KVResult<Value>] {
@@ -89,19 +92,20 @@ extension KVMap {
         throw error.error
       }
     }
-    let answer = try await client.call(.batch, map: map, key: "-", value: body, terms: terms(nil, concern))
-    let results = try KVCoding.json(answer.bytes, as: [BatchResult].self)
-    guard results.count == steps.count else { throw unexpected(answer) }
+    var terms: ClientTerms = terms(nil, concern)
+    if steps.allSatisfy({ $0.operation == .get }) { (terms.isReadOnly, terms.once) = (true, nil) }
+    let answer = try await client.callWithLargeResult(.batch, map: map, key: "-", value: body, terms: terms)
+    guard let results = try? KVCoding.json(answer.bytes, as: [BatchResult].self), results.count == steps.count else {
+      throw KVError(unusable: answer)
+    }
     return try zip(steps, results).map { step, result in
-      let value = try result.value.map { text in
-        var bytes = Array(text.utf8)
-        if result.base64 == true {
-          let count = bytes.withUnsafeMutableBufferPointer { Base64.decode($0.baseAddress!, $0.count) }
-          bytes.removeLast(bytes.count - (count ?? 0))
-        }
-        return try decoder.decode(bytes, key: String(decoding: step.key, as: UTF8.self)) as Value
+      let (key, revision) = (String(decoding: step.key, as: UTF8.self), result.etag.flatMap { KVRevision($0) })
+      do {
+        let value: Value? = try result.bytes.map { try decoder.decode($0, key: key) as Value }
+        return KVResult(revision: revision, value: value, decodingError: nil)
+      } catch  where !terms.isReadOnly {
+        return KVResult(revision: revision, value: nil, decodingError: error)
       }
-      return KVResult(revision: result.etag.flatMap { KVRevision($0) }, value: value)
     }
   }
 }
@@ -111,4 +115,11 @@ struct BatchResult: Decodable {
   let etag: String?
   let value: String?
   let base64: Bool?
+
+  var bytes: [UInt8]? {
+    guard var bytes: [UInt8] = value.map({ Array($0.utf8) }) else { return nil }
+    guard base64 == true else { return bytes }
+    let count: Int? = bytes.withUnsafeMutableBufferPointer { Base64.decode($0.baseAddress!, $0.count) }
+    return Array(bytes.prefix(count ?? 0))
+  }
 }

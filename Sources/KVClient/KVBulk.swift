@@ -70,12 +70,12 @@ extension KVMap {
   ) async throws -> Int {
     try check(keys, values)
     var terms = terms
+    terms.once = client.retryKey()
     if concern != .majority { terms.concern = concern.frameConcern }
     var (count, errors): (Int, [String: KVError]) = (0, [:])
     for start in stride(from: 0, to: keys.count, by: ClientOperations.maximumCount) {
       let part = part(of: keys, from: start)
-      let once = client.idempotencyNumbers(part.count)
-      let results = try await callAll(operation, part, self.part(of: values, from: start), terms: terms, once: once)
+      let results = try await callAll(operation, part, self.part(of: values, from: start), terms: terms)
       count += part.count - results.missing - results.others.count
       for (place, result) in results.others {
         do {
@@ -101,12 +101,11 @@ extension KVMap {
   }
 
   private func callAll(
-    _ operation: FrameOperation, _ keys: [String], _ values: [[UInt8]] = [], terms: ClientTerms,
-    once: (UInt64, UInt64)? = nil
+    _ operation: FrameOperation, _ keys: [String], _ values: [[UInt8]] = [], terms: ClientTerms
   ) async throws -> ClientResults {
     let operations: ClientOperations
     do throws(ClientFailure) {
-      operations = try ClientOperations(operation, map: map, keys: keys, values: values, terms: terms, once: once)
+      operations = try ClientOperations(operation, map: map, keys: keys, values: values, terms: terms)
     } catch {
       throw error.error
     }

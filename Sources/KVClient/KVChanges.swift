@@ -133,6 +133,9 @@ final class ChangeReader {
   /// Whether all that existed in the beginning has been handed out.
   var isWhole: Bool { place == changes.count && watch.isWhole }
 
+  /// The time up to which `page` has returned all changes, on the clock of `Driver.now`; nil unless `isWhole`.
+  var currentAt: UInt64? { watch.currentAt }
+
   /// Whether any partition has a record. Only meaningful once `isWhole` is true.
   var hasRecords: Bool { watch.offsets.contains { $0 > 0 } }
 
@@ -167,7 +170,7 @@ final class ChangeReader {
     if cluster == nil, start?.fits(answer.cluster) != false { cluster = answer.cluster }
     guard cluster == answer.cluster else { throw forgotten }
     before = watch.offsets
-    switch watch.take(answer, from: source) {
+    switch watch.take(answer, from: source, now: Driver.now()) {
     case .changes(let news):
       // Until all sources have said where "now" is, no cursor could say it.
       let isPlaced = !before.contains(ChangePage.Place.end)

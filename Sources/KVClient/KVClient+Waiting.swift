@@ -11,6 +11,7 @@ extension KVClient {
   ) async throws -> ClientAnswer {
     try Task.checkCancellation()
     var terms: ClientTerms = terms
+    terms.once = retryKey(waits: wait != nil)
     terms.range = wait.map { FrameRange(from: UInt64(max(0, $0.milliseconds))) }
     let operation: ClientOperation
     do throws(ClientFailure) {

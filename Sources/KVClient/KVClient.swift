@@ -20,6 +20,7 @@ public final class KVClient: Sendable {
   let timeout: UInt64
   let coder: any KVCoder
   let logger: Logger?
+  private let isIdempotent: Bool
   private let identity = UInt64.random(in: 0 ... .max)
   private let writes = Atomic<UInt64>(0)
   /// Bytes of the operations that no task waits for, and their limit. Each counts as a kibibyte at least.
@@ -31,7 +32,7 @@ public final class KVClient: Sendable {
   ///
   /// - Parameters:
   ///   - addresses: of one node or more, as for `--join`: `host` or `host:port`, where the port is that of `--peer`,
-  ///     3100 by default. A name may stand for several addresses.
+  ///     3100 by default. A name may stand for several addresses. Behind an HTTP proxy, give URLs instead.
   ///   - token: what the nodes want to see, if they were started with `--token-file`.
   ///   - timeout: how long an operation may take, with all its repetitions.
   ///   - logger: gets what happens to the connections and nodes. What heals by itself is logged at `info` at most.
@@ -48,14 +49,14 @@ public final class KVClient: Sendable {
   ///
   /// - Throws: ``KVError`` if an address is malformed, no node responds in time, or the nodes reject the token.
   public init(configuration: Configuration) async throws {
-    #if TLSSupport
-      var configuration = configuration
-      if let tls = configuration.tls { configuration.encryption = try tls.encryption() }
-    #endif
+    var configuration = configuration
     let addresses: [String]
     switch configuration.nodes {
-    case .addresses(let texts): addresses = try SocketPlace.addresses(in: texts)
+    case .addresses(let texts):
+      addresses = try SocketPlace.addresses(in: texts)
+      try configuration.prepareEncryption(for: addresses)
     case .discovered(let cluster):
+      try configuration.prepareEncryption(for: [])
       if let encryption = configuration.encryption, encryption.serverName == nil {
         throw KVError.refused(status: 400, reason: "TLS with discovered nodes requires a server name.")
       }
@@ -68,6 +69,7 @@ public final class KVClient: Sendable {
       throw KVError.refused(status: 401, reason: "A token must not be longer than \(Greeting.maximumToken) bytes.")
     }
     logger = configuration.logger
+    isIdempotent = configuration.isIdempotent
     coder = configuration.coder
     timeout = UInt64(max(0, configuration.timeout.milliseconds))
     driver = metered(try Driver.start(addresses: addresses, configuration))
@@ -83,6 +85,7 @@ public final class KVClient: Sendable {
     driver = metered(backend)
     thread = nil
     logger = nil
+    isIdempotent = true
     timeout = 10_000
   }
 
@@ -134,10 +137,26 @@ public final class KVClient: Sendable {
     KVMap(client: self, name: name)
   }
 
-  /// What makes writes ones that can be repeated: no other client has it, and no other write of this one. These are the
-  /// numbers of the first of so many idempotency keys; the second number grows by 1 with each.
-  func idempotencyNumbers(_ count: Int) -> (UInt64, UInt64) {
-    (identity, writes.add(UInt64(count), ordering: .relaxed).newValue &- UInt64(count - 1))
+  /// The idempotency key of a write; nil if the client has opted out.
+  ///
+  /// - Parameter waits: whether the write may stay at a node for long, where it would hold back a session's floor.
+  func retryKey(waits: Bool = false) -> ClientRetryKey? {
+    guard isIdempotent else { return nil }
+    return waits ? .ordinary(identity, writes.add(1, ordering: .relaxed).newValue) : .session
+  }
+
+  /// Executes a write whose result may be too large for nodes to keep for retries. It is then sent again without an
+  /// idempotency key.
+  func callWithLargeResult(
+    _ operation: FrameOperation, map: [UInt8], key: String, value: [UInt8], terms: ClientTerms
+  ) async throws -> ClientAnswer {
+    do {
+      return try await call(operation, map: map, key: key, value: value, terms: terms)
+    } catch KVError.refused(413, _) where terms.once != nil {
+      var terms: ClientTerms = terms
+      terms.once = nil
+      return try await call(operation, map: map, key: key, value: value, terms: terms)
+    }
   }
 
   /// Executes an operation.

@@ -16,6 +16,20 @@ public enum KVError: Error, Equatable, Sendable {
   public var isConflict: Bool { if case .refused(412, _) = self { true } else { false } }
 }
 
+extension KVError {
+  /// The error for a reply to a write that lacks the expected result. A node that has restored a snapshot, for example,
+  /// answers a retry without the revision.
+  init(unusable reply: ClientAnswer) {
+    self =
+      reply.isFailure
+      ? .refused(status: reply.status, reason: reply.sentence)
+      : .unknownOutcome(reason: "The write was applied, but its result is not available.")
+  }
+
+  /// Whether a conditional write with a time to live does not hold its key: it failed, or has lapsed since.
+  var isLostClaim: Bool { isConflict || codeName == ClientErrorCode.lapsed.name }
+}
+
 extension KVError: CustomStringConvertible {
   /// A sentence for people.
   public var description: String {

@@ -1,3 +1,5 @@
+import KVClientCore
+
 extension KVError {
   /// The kind of an error. It can be matched directly: `catch KVError.Code.tooLarge`.
   public struct Code: Hashable, Sendable {
@@ -43,6 +45,31 @@ extension KVError {
     case .refused(let status, _): Code(status: status)
     case .unavailable: .unavailable
     case .unknownOutcome: .unknownOutcome
+    }
+  }
+
+  /// The stable code that HTTP responses and the other libraries use, such as `condition-failed` or `stale-ticket`.
+  ///
+  /// It tells some causes apart that share a ``code``. Their `reason` ends with it, in brackets.
+  public var codeName: String {
+    switch self {
+    case .refused(_, let reason), .unavailable(let reason), .unknownOutcome(let reason):
+      if let cause: ClientErrorCode = ClientErrorCode(taggedIn: reason) { return cause.name }
+    }
+    return switch code.status {
+    case 400: "invalid"
+    case 401: "unauthenticated"
+    case 403: "forbidden"
+    case 404: "not-found"
+    case 409: "conflict"
+    case 412: "condition-failed"
+    case 413, 414, 431: "too-large"
+    case 422: "key-reused"
+    case 429: "too-many-requests"
+    case 503: "unavailable"
+    case 504: "unknown-outcome"
+    case 507: "out-of-memory"
+    default: "error"
     }
   }
 

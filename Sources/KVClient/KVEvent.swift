@@ -138,7 +138,7 @@ extension EventList.State {
 
 extension KVClient {
   /// What happens to the client's connections, and to the nodes of its cluster, from now on; in the beginning, what is
-  /// true now. Nodes are known from the first operation on, and only if they tell: those of version 0.1.0 don't.
+  /// true now. Nodes of version 0.1.0 don't report the members of their cluster.
   ///
   /// ```swift
   /// for await event in kv.events { logger.info("\(event)") }

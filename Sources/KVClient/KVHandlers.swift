@@ -60,7 +60,8 @@ extension KVMap {
     var terms = ClientTerms()
     terms.contentType = contentType
     terms.pointer = Array(type.utf8)
-    terms.once = client.idempotencyNumbers(1)
+    // A worker applies the request after the node has accepted it, so even an accepted one must not be acknowledged.
+    terms.once = client.retryKey(waits: true)
     terms.concern = FrameConcern(timeout: UInt32(clamping: max(1, timeout.milliseconds)))
     if answer.level != .reply { terms.range = FrameRange(count: 1) }
     let operation: ClientOperation
@@ -210,7 +211,7 @@ struct Worker<Value: Codable & Sendable>: Sendable {
   private func send(_ answer: [UInt8], for job: ClientJob) async throws {
     var terms = ClientTerms()
     terms.minimum = job.ticket
-    terms.once = map.client.idempotencyNumbers(1)
+    terms.once = map.client.retryKey()
     _ = try await map.client.call(.finishJob, map: map.map, key: "/", value: answer, terms: terms)
   }
 }

@@ -31,7 +31,7 @@ extension KVMap {
       let value: Value = try await compute()
       do {
         try await update(key, to: value, if: .absent, ttl: ttl)
-      } catch KVError.Code.conditionFailed {
+      } catch let error as KVError where error.isLostClaim {
         if let entry: KVEntry<Value> = try await get(key, read: .linearizable) { return entry.value }
       }
       return value
@@ -101,7 +101,7 @@ public struct KVLock: Sendable {
       } catch KVError.refused(let status, _) where !polls && (status == 400 || status == 503) {
         polls = true
         continue
-      } catch KVError.Code.conditionFailed {}
+      } catch let error as KVError where error.isLostClaim {}
       guard start.duration(to: .now) < wait else { return nil }
       if polls { try await Task.sleep(for: min(remaining, .milliseconds(Int.random(in: 25...100)))) }
     }
@@ -115,7 +115,7 @@ public struct KVLock: Sendable {
     let reply: ClientAnswer = try await map.client.waitingCall(
       .put, map: map.map, key: key, value: Array(name.utf8), terms: terms, wait: wait
     ) { if let revision: Revision = $0.revision { _ = try await remove(KVRevision(revision)) } }
-    guard let revision: KVRevision = reply.revision.map(KVRevision.init) else { throw map.unexpected(reply) }
+    guard let revision: KVRevision = reply.revision.map(KVRevision.init) else { throw KVError(unusable: reply) }
     // The time to live started at an unknown moment of the wait. A renewal gives it a known start.
     if sent.duration(to: .now) > ttl / 3 {
       sent = .now

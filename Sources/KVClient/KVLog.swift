@@ -14,10 +14,10 @@ public struct KVLog<Message: Codable & Sendable>: Sendable {
     let (bytes, contentType) = try KVCoding.encode(message, client.coder)
     var terms = ClientTerms()
     terms.contentType = contentType
-    terms.once = client.idempotencyNumbers(1)
+    terms.once = client.retryKey()
     if concern != .majority { terms.concern = concern.frameConcern }
     let answer = try await client.call(.appendMessage, map: [], key: name, value: bytes, terms: terms)
-    guard answer.bytes.count >= 8 else { throw KVError.refused(status: answer.status, reason: answer.sentence) }
+    guard !answer.isFailure, answer.bytes.count >= 8 else { throw KVError(unusable: answer) }
     return Int(answer.bytes.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(as: UInt64.self)) })
   }
 
@@ -31,6 +31,17 @@ public struct KVLog<Message: Codable & Sendable>: Sendable {
   /// The newest messages, oldest first, and then those that are yet to come.
   public func messages(last count: Int) -> KVMessages<Message> {
     KVMessages(log: self, position: 0, tail: UInt64(clamping: count))
+  }
+
+  /// The messages from a position on, as with ``messages(from:)``. Unless it `follows` the log, the sequence ends with
+  /// the message that was the last one when the loop began.
+  public func messages(from position: Int = 0, follows: Bool) -> KVMessages<Message> {
+    KVMessages(log: self, position: position, follows: follows)
+  }
+
+  /// The newest messages, oldest first. Unless it `follows` the log, the sequence ends with them.
+  public func messages(last count: Int, follows: Bool) -> KVMessages<Message> {
+    KVMessages(log: self, position: 0, tail: UInt64(clamping: count), follows: follows)
   }
 }
 
@@ -59,10 +70,11 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
   let position: Int
   /// If set, it begins so many messages before the end instead.
   var tail: UInt64?
+  var follows: Bool = true
 
   /// Begins to read.
   public func makeAsyncIterator() -> Iterator {
-    Iterator(log: log, next: position == .max ? .max : UInt64(Swift.max(0, position)), tail: tail)
+    Iterator(log: log, next: position == .max ? .max : UInt64(Swift.max(0, position)), tail: tail, follows: follows)
   }
 
   /// Reads one message after the other, in pages of 64 KiB.
@@ -70,6 +82,10 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
     let log: KVLog<Message>
     private var position: LogPosition
     private var tail: UInt64?
+    private let follows: Bool
+    /// Unless it follows the log: the last position to return, and whether the page reaches it.
+    private var end: UInt64?
+    private var isLastPage: Bool = false
     /// The page's messages, the next one at the end.
     private var page: [Record] = []
 
@@ -79,15 +95,15 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
       let bytes: [UInt8]
     }
 
-    init(log: KVLog<Message>, next: UInt64, tail: UInt64?) {
-      (self.log, self.tail) = (log, tail)
+    init(log: KVLog<Message>, next: UInt64, tail: UInt64?, follows: Bool) {
+      (self.log, self.tail, self.follows) = (log, tail, follows)
       position = LogPosition(next: next)
     }
 
-    /// Waits for the next message. Never nil: the sequence ends with an error or when its task is cancelled.
+    /// Waits for the next message. Nil at the end of a log that it does not follow.
     public mutating func next() async throws -> KVMessage<Message>? {
-      while page.isEmpty { try await advance() }
-      let record = page.removeLast()
+      while page.isEmpty, !isLastPage { try await advance() }
+      guard let record = page.popLast() else { return nil }
       let followsGap = position.pass(record.position, record.epoch)
       let decoder = ValueDecoder(coder: log.client.coder, name: log.name, isLog: true)
       return KVMessage(
@@ -100,9 +116,10 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
       if let count: UInt64 = tail {
         let head: MessagePage = try await read(FrameRange(from: UInt64(Int64.max), count: 1, bytes: 1), 0).head
         (position, tail) = (LogPosition(next: Swift.max(head.first, head.last + 1 - Swift.min(head.last, count))), nil)
+        end = head.last
       }
       // The first read doesn't wait: it fixes what "now" is, and which log the position is of.
-      let wait = position.hasPage ? ClientWatch.patience : 0
+      let wait = position.hasPage && follows ? ClientWatch.patience : 0
       let (head, cluster, records) = try await read(FrameRange(from: position.next, count: 1000, bytes: 64 << 10), wait)
       // A partition that was lost begins with another epoch. So does one after a failover, but with the same messages.
       if let last = position.last, let first = records.first, first.epoch != last.epoch {
@@ -110,7 +127,12 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
         if again?.position == last.position, again?.epoch != last.epoch { position.restart() }
         guard position.last != nil else { return }
       }
-      if position.accept(head, from: cluster) { page = records.reversed() }
+      guard position.accept(head, from: cluster) else { return }
+      page = records.reversed()
+      guard !follows else { return }
+      let last: UInt64 = Swift.min(end ?? .max, head.last)
+      page.removeAll { $0.position > last }
+      (end, isLastPage) = (last, records.isEmpty || position.next > last)
     }
 
     private func read(

@@ -65,8 +65,9 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
   }
 
   /// Gives a key another value, and returns the one that it had; nil if it had none. Nobody sees one between the two.
-  /// The old value must have less than 4 KiB, since nodes remember it for repetitions (413). If it can't be decoded,
-  /// the new value has been stored nevertheless.
+  ///
+  /// The old value can have up to 1 MiB. From 4 KiB on, nodes don't keep it for a retry, so a lost reply causes
+  /// ``KVError/unknownOutcome(reason:)``. If it can't be decoded, the new value has been stored nevertheless.
   @discardableResult
   public func exchange(
     _ key: String, for value: Value, if condition: KVCondition? = nil, concern: KVConcern = .majority,
@@ -77,26 +78,27 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
     terms.contentType = contentType
     terms.timeToLive = ttl.map(timeToLive) ?? 0
     terms.bounds = FrameBounds(returnsOld: true)
-    let answer = try await client.call(.put, map: map, key: key, value: bytes, terms: terms)
+    let answer = try await client.callWithLargeResult(.put, map: map, key: key, value: bytes, terms: terms)
     return answer.status == 200 ? try decoder.decode(answer.bytes, key: key) as Value : nil
   }
 
-  /// Removes a key and returns the value that it had; nil if it had none. Of several callers only one gets it. It
-  /// must have less than 4 KiB, as for ``exchange(_:for:if:concern:ttl:)``.
+  /// Removes a key and returns the value that it had; nil if it had none. Of several callers only one gets it.
   ///
   /// - Throws: `DecodingError` if the value has another type. The key is then left unchanged.
   @discardableResult
   public func take(
     _ key: String, if condition: KVCondition? = nil, concern: KVConcern = .majority
   ) async throws -> Value? {
-    if KVCoding.isRaw(Value.self) { return try await removeReturningValue(key, condition, concern) }
-    // Decode first, and remove only the revision that was decoded.
+    if KVCoding.isRaw(Value.self) {
+      do { return try await removeReturningValue(key, condition, concern) } catch KVError.Code.tooLarge {}
+    }
+    // Read first, and remove only that revision. So the value is decoded, and nodes need not keep it for a retry.
     let deadline = Driver.now() + client.timeout
     var entry = try await get(key, read: .linearizable)
     while condition?.isMet(by: entry?.revision) != false {
       guard let revision = entry?.revision else { return nil }
       do {
-        return try await removeReturningValue(key, .revision(revision), concern)
+        return try await remove(key, if: .revision(revision), concern: concern) ? entry?.value : nil
       } catch let error as KVError where error.isConflict {
         entry = try await get(key, read: .linearizable)
         // If the revision is the same, the conflict came from the map's check.
@@ -169,7 +171,7 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
     }
     let bytes = withUnsafeBytes(of: Int64(number).littleEndian) { [UInt8]($0) }
     let answer = try await client.call(.increment, map: map, key: key, value: bytes, terms: terms)
-    guard let sum = Int(String(decoding: answer.bytes, as: UTF8.self)) else { throw unexpected(answer) }
+    guard let sum = Int(String(decoding: answer.bytes, as: UTF8.self)) else { throw KVError(unusable: answer) }
     return sum
   }
 
@@ -179,7 +181,7 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
     _ operation: FrameOperation, _ key: String, _ value: [UInt8], _ terms: ClientTerms
   ) async throws -> KVRevision {
     let answer = try await client.call(operation, map: map, key: key, value: value, terms: terms)
-    guard answer.status != 404, let revision = answer.revision else { throw unexpected(answer) }
+    guard answer.status != 404, let revision = answer.revision else { throw KVError(unusable: answer) }
     return KVRevision(revision)
   }
 
@@ -196,7 +198,7 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
   func terms(_ condition: KVCondition?, _ concern: KVConcern) -> ClientTerms {
     var terms = ClientTerms()
     terms.revision = condition?.revision
-    terms.once = client.idempotencyNumbers(1)
+    terms.once = client.retryKey()
     if concern != .majority { terms.concern = concern.frameConcern }
     return terms
   }

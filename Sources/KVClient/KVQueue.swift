@@ -163,7 +163,7 @@ public struct KVQueue<Message: Codable & Sendable>: Sendable {
 
   private func writeTerms() -> ClientTerms {
     var terms: ClientTerms = ClientTerms()
-    terms.once = log.client.idempotencyNumbers(1)
+    terms.once = log.client.retryKey()
     if concern != .majority { terms.concern = concern.frameConcern }
     return terms
   }

@@ -30,9 +30,9 @@ public final class KVReplica<Value: Codable & Sendable>: Sendable {
   /// All keys and values of this moment. They are copied for each call.
   public var dictionary: [String: Value] { copy.values.withLock { $0 }.dictionary }
 
-  /// Whether the replica is known not to follow the map: some keys have no reachable owner, or the client is closed.
-  /// An outage of all nodes is detected after at most the client's timeout plus 5 seconds.
-  public var isStale: Bool { copy.health.withLock { $0.isStale } }
+  /// Whether changes may be missing: some keys have no reachable owner, the client is closed, or no reply has confirmed
+  /// the replica for 4 seconds. The time for which the process was paused or suspended counts.
+  public var isStale: Bool { copy.health.withLock { Driver.now() >= $0.staleAt } }
 
   /// The error that interrupted the replica; nil once it has caught up. It retries until the client is closed.
   public var lastError: (any Error)? { copy.health.withLock { $0.error } }
@@ -46,8 +46,13 @@ private final class MapCopy<Value: Codable & Sendable>: Sendable {
   let values = Mutex(KeyTable<Value>())
   let health = Mutex(Health())
 
+  /// Milliseconds that a long poll waits, and after which the replica is stale unless the next one has returned.
+  private static var pollTime: UInt32 { 2000 }
+  private static var maximumAge: UInt64 { 4000 }
+
   struct Health {
-    var isStale = false
+    /// On the clock of `Driver.now`.
+    var staleAt: UInt64 = 0
     var error: (any Error)?
     var undecodableKeys: Set<String> = []
   }
@@ -74,7 +79,7 @@ private final class MapCopy<Value: Codable & Sendable>: Sendable {
   /// Marks the replica as stale, and logs the first error of an outage.
   private func report(_ error: any Error, of map: KVMap<Value>) {
     let isFirst = health.withLock { health in
-      defer { (health.isStale, health.error) = (true, error) }
+      defer { (health.staleAt, health.error) = (0, error) }
       return health.error == nil
     }
     guard isFirst, !map.client.eventList.isOver else { return }
@@ -83,7 +88,7 @@ private final class MapCopy<Value: Codable & Sendable>: Sendable {
 
   /// Reads everything anew, puts it in the place of what was there, and then notes the changes.
   private func read(_ map: KVMap<Value>, isFirst: Bool, _ hasAll: () -> Void) async throws {
-    let reader = ChangeReader(map.client, ClientWatch(map: map.map, prefix: []), nil)
+    let reader = ChangeReader(map.client, ClientWatch(map: map.map, prefix: [], wait: Self.pollTime), nil)
     var fresh: KeyTable<Value>? = KeyTable()
     var undecodable: Set<String> = []
     while true {
@@ -106,7 +111,8 @@ private final class MapCopy<Value: Codable & Sendable>: Sendable {
       let isWhole = reader.isWhole
       guard isWhole || fresh == nil else { continue }
       if let all = fresh { values.withLock { $0 = all } }
-      health.withLock { $0 = Health(isStale: !isWhole, undecodableKeys: undecodable) }
+      let staleAt: UInt64 = reader.currentAt.map { $0 + Self.maximumAge } ?? 0
+      health.withLock { $0 = Health(staleAt: staleAt, undecodableKeys: undecodable) }
       if fresh.take() != nil { hasAll() }
     }
   }

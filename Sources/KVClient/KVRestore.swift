@@ -87,7 +87,7 @@ private final class RestoreLock: Sendable {
     name = "\(UInt64.random(in: 0 ... .max))"
     do {
       revision = Mutex(try await marks.update("lock", to: name, if: .absent, ttl: RestoreLock.time))
-    } catch let error as KVError where error.isConflict {
+    } catch let error as KVError where error.isLostClaim {
       return nil
     }
   }
@@ -121,7 +121,7 @@ private final class RestoreLock: Sendable {
       revision.withLock { $0 = next }
       return true
     } catch let error as KVError {
-      return !error.isConflict
+      return !error.isLostClaim
     }
   }
 

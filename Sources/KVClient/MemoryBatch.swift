@@ -48,7 +48,7 @@ private struct MemoryBatch {
 
 extension MemoryData {
   /// Executes all operations of a batch, or none.
-  mutating func batch(_ map: [UInt8], _ body: UnsafeRawBufferPointer) -> ClientAnswer {
+  mutating func batch(_ map: [UInt8], _ body: UnsafeRawBufferPointer, resultLimit: Int) -> ClientAnswer {
     var batch = MemoryBatch()
     var offset = 0
     while offset < body.count {
@@ -66,8 +66,8 @@ extension MemoryData {
     }
     for (index, name) in names.enumerated() { batch.writes[name]!.revision = revision(name, last + UInt64(index) + 1) }
     let results = batch.results
-    guard results.count < MemoryLimits.retainedResult else {
-      return ClientAnswer(error: 413, "Not applied: the results of a batch are limited to 4 KiB.")
+    guard results.count < resultLimit else {
+      return ClientAnswer(error: 413, "Not applied: the results of a batch are limited to \(resultLimit) bytes.")
     }
     for name in names { store(batch.writes[name]!.item, name) }
     return ClientAnswer(status: 200, bytes: results)

@@ -42,7 +42,7 @@ struct MemoryData: Sendable {
 
   var maps: MemoryMaps
   var items: [Name: Item] = [:]
-  var logs: [[UInt8]: [[UInt8]]] = [:]
+  var logs: [[UInt8]: MemoryLog] = [:]
   var jobs = MemoryJobs()
   var groups: MemoryGroups = MemoryGroups()
   /// The offset of the latest change. All partitions share one sequence.
@@ -123,14 +123,16 @@ struct MemoryData: Sendable {
     case .deleteKeys: answer = deleteKeys(name, of: map)
     case .readChanges: answer = readChanges(name, view)
     case .appendMessage: answer = appendMessage(name.key, view)
-    case .readMessages: answer = readMessages(name.key, view)
+    case .readMessages: answer = trimLog(name.key).read(view.range ?? FrameRange())
+    case .setLog: answer = setLog(name.key, [UInt8](view.record.value))
     case .takeMessages, .updateMessages, .readGroups, .setGroup:
-      answer = groups.execute(view, messages: logs[name.key] ?? [])
+      let log: MemoryLog = trimLog(name.key)
+      answer = groups.execute(view, log: log)
       if view.operation.isWrite, answer.bytes != MemoryGroups.noMessages { wake() }
     case .batch:
       answer =
         maps.isAtomic(map)
-        ? batch(name.map, view.record.value)
+        ? batch(name.map, view.record.value, resultLimit: MemoryLimits.result(of: view))
         : ClientAnswer(error: 409, "Not applied: a batch needs an atomic map. Set its mode with configure(_:).")
     case .takeJob: answer = takeJob(MemoryJob.Topic(map: map, type: name.key))
     case .finishJob: answer = finishJob(view)
@@ -227,9 +229,9 @@ struct MemoryData: Sendable {
     guard isPut || old != nil else { return (.notFound, nil) }
     var answer = ClientAnswer(status: isPut ? (old == nil ? 201 : 200) : 204)
     if let old, view.bounds?.returnsOld == true {
-      guard old.recordLength(name) + RecordView.touchRoom <= MemoryLimits.retainedResult else {
-        return (ClientAnswer(error: 413, "Not applied: the old value and its key are larger than 4 KiB."), nil)
-      }
+      guard old.recordLength(name) + RecordView.touchRoom <= MemoryLimits.retainedResult || view.idempotencyKey.isEmpty
+      else { return (ClientAnswer(error: 413, "Not applied: the old value and its key are larger than 4 KiB."), nil) }
+      guard old.value!.count <= MemoryLimits.editedValue else { return (MemoryLimits.tooLarge("The old value"), nil) }
       answer = ClientAnswer(status: 200, bytes: old.value ?? [])
     }
     guard isPut else { return (answer, Item()) }

@@ -20,8 +20,21 @@ struct MemoryGroups: Sendable {
     return nextDeadline <= now
   }
 
-  /// Executes an operation on a group of the log that has these records.
-  mutating func execute(_ view: OperationView, messages: [[UInt8]]) -> ClientAnswer {
+  /// The lowest position that a group of a log has not finished; `.max` if it has no groups.
+  func oldestUnfinished(of log: [UInt8]) -> Int {
+    groups.filter { $0.key[0] == log }.values.flatMap { [$0.next] + $0.taken.keys + $0.dead.keys }.min() ?? .max
+  }
+
+  /// Deletes the groups of a log. Returns whether it had any.
+  mutating func deleteAll(of log: [UInt8]) -> Bool {
+    let count: Int = groups.count
+    groups = groups.filter { $0.key[0] != log }
+    return groups.count < count
+  }
+
+  /// Executes an operation on a group of this log.
+  mutating func execute(_ view: OperationView, log: MemoryLog) -> ClientAnswer {
+    let messages: [[UInt8]] = log.records
     var parameters: [String: String] = [:]
     for line in String(decoding: view.record.value, as: UTF8.self).split(separator: "\n") {
       parameters[String(line.prefix { $0 != "=" })] = String(line.drop { $0 != "=" }.dropFirst())
@@ -38,7 +51,7 @@ struct MemoryGroups: Sendable {
     if parameters["op"] == "delete" {
       if groups.removeValue(forKey: key) != nil { return ClientAnswer(status: 204) }
     } else if view.operation == .setGroup, groups[key] == nil {
-      groups[key] = MemoryGroup(next: min(max(1, request["from"] ?? 1), messages.count + 1))
+      groups[key] = MemoryGroup(next: min(max(log.first, request["from"] ?? 1), messages.count + 1))
     }
     return groups[key]?.execute(view.operation, request) ?? ClientAnswer(error: 404, "The log has no such group.")
   }
@@ -118,8 +131,10 @@ private struct MemoryGroup: Sendable {
       delivery.deadline = request.now + UInt64(delivery.isHeld ? request["ttl"] ?? timeout : request["delay"] ?? 0)
       taken[position] = action == "done" ? nil : delivery
     }
-    return stale.count < tickets.count
-      ? json(#"{"stale":\#(stale)}"#) : ClientAnswer(error: 409, "The ticket no longer holds its message.")
+    guard stale.count == tickets.count else { return json(#"{"stale":\#(stale)}"#) }
+    var refusal: ClientAnswer = ClientAnswer(error: 409, "The ticket no longer holds its message.")
+    refusal.code = .staleTicket
+    return refusal
   }
 
   private mutating func removeDead(_ request: Request) -> ClientAnswer {

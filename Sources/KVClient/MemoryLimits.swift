@@ -21,6 +21,9 @@ enum MemoryLimits {
   /// Milliseconds that a worker has for a job.
   static var jobTimeout: UInt64 { 10_000 }
 
+  /// Bytes of an operation's result, which is retained only if it has an idempotency key.
+  static func result(of view: OperationView) -> Int { view.idempotencyKey.isEmpty ? editedValue : retainedResult }
+
   /// Returns the error for an operation that is invalid regardless of the stored data, or nil if it is valid.
   static func rejection(of view: OperationView) -> ClientAnswer? {
     let record = view.record

@@ -145,21 +145,25 @@ extension MemoryData {
 
   mutating func appendMessage(_ log: [UInt8], _ view: OperationView) -> ClientAnswer {
     last += 1
-    let position = UInt64(logs[log, default: []].count + 1)
-    let key = withUnsafeBytes(of: position.littleEndian) { [UInt8]($0) }
+    let position = UInt64(logs[log, default: MemoryLog()].records.count + 1)
+    let key = withUnsafeBytes(of: (position + (logs[log]?.base ?? 0)).littleEndian) { [UInt8]($0) }
     let message = record(.message, log, key, [UInt8](view.record.value), offset: last)
-    logs[log, default: []].append(message)
-    return ClientAnswer(status: 201, bytes: key)
+    logs[log, default: MemoryLog()].records.append(message)
+    return ClientAnswer(status: 201, bytes: withUnsafeBytes(of: position.littleEndian) { [UInt8]($0) })
   }
 
-  func readMessages(_ log: [UInt8], _ view: OperationView) -> ClientAnswer {
-    let (all, range) = (logs[log] ?? [], view.range ?? FrameRange())
-    let from = range.from == .max ? all.count : Int(max(range.from, 1)) - 1
-    let found = all.dropFirst(from).prefix(Int(range.count))
-    var page = MessagePage()
-    (page.last, page.next, page.count) = (UInt64(all.count), UInt64(from + found.count + 1), UInt64(found.count))
-    var bytes = [UInt8](repeating: 0, count: MessagePage.headCount)
-    bytes.withUnsafeMutableBytes { page.write(to: $0.baseAddress!) }
-    return ClientAnswer(status: 200, bytes: bytes + found.joined())
+  /// Applies a log's retention, and returns the log.
+  @discardableResult
+  mutating func trimLog(_ name: [UInt8]) -> MemoryLog {
+    logs[name]?.trim(now: Self.now(), unfinished: groups.oldestUnfinished(of: name))
+    return logs[name] ?? MemoryLog()
+  }
+
+  mutating func setLog(_ name: [UInt8], _ body: [UInt8]) -> ClientAnswer {
+    last += 1
+    trimLog(name)
+    let hadGroups: Bool = body.isEmpty && groups.deleteAll(of: name)
+    let answer: ClientAnswer = logs[name, default: MemoryLog()].set(body)
+    return hadGroups ? ClientAnswer(status: 204) : answer
   }
 }

@@ -13,6 +13,7 @@ enum Platform {
     static var datagram: Int32 { SOCK_DGRAM }
     static var socketFlags: Int32 { 0 }
     static var sendFlags: Int32 { 0 }
+    static var continuousClock: clockid_t { CLOCK_MONOTONIC }
 
     /// Sets the options that Linux takes as flags: non-blocking, close on exec, and no SIGPIPE.
     static func configure(_ descriptor: Int32) {
@@ -32,6 +33,7 @@ enum Platform {
     static var datagram: Int32 { Int32(SOCK_DGRAM.rawValue) }
     static var socketFlags: Int32 { Int32(SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue) }
     static var sendFlags: Int32 { Int32(MSG_NOSIGNAL) }
+    static var continuousClock: clockid_t { CLOCK_BOOTTIME }
 
     static func configure(_ descriptor: Int32) {}
 

@@ -1,3 +1,4 @@
+import KVClientCore
 import Wire
 
 #if canImport(Darwin)
@@ -120,14 +121,13 @@ struct SocketPlace: Sendable {
   /// The port of a node's `--peer` if an address has none.
   private static var defaultPort: UInt16 { 3100 }
 
-  /// Each `host:port` that these texts name, in the syntax of `--join`. Blanks and line ends separate, too.
+  /// Each `host:port` that these texts name, in the syntax of `--join`, or each URL. Blanks and line ends
+  /// separate, too.
   ///
   /// - Throws: a refusal that quotes what is malformed.
   static func addresses(in texts: [String]) throws(KVError) -> [String] {
     let words = texts.flatMap { $0.split { $0.isWhitespace || $0 == "," } }
-    if let url = words.first(where: { $0.contains("/") }) {
-      throw .refused(status: 400, reason: "\"\(url)\" is a URL. Specify a host and its --peer port, as in n1:3100.")
-    }
+    if words.contains(where: { $0.contains("/") }) { return try urls(words.map(String.init)) }
     let list: JoinTargets
     do {
       list = try JoinTargets(parsing: words.joined(separator: ","), defaultPort: defaultPort)
@@ -145,8 +145,20 @@ struct SocketPlace: Sendable {
     }
   }
 
-  /// Host and port of `host:port` or `[v6]:port`.
+  private static func urls(_ texts: [String]) throws(KVError) -> [String] {
+    let urls: [IngressAddress?] = texts.map(IngressAddress.init)
+    for (text, url) in zip(texts, urls) where url == nil && text.contains("/") {
+      throw .refused(status: 400, reason: "\"\(text)\" is not a URL of the form http(s)://host[:port][/prefix].")
+    }
+    guard Set(urls.map { $0?.isSecure }).count == 1 else {
+      throw .refused(status: 400, reason: "If one address is a URL, all must be URLs with the same scheme.")
+    }
+    return texts
+  }
+
+  /// Host and port of `host:port`, `[v6]:port` or a URL.
   static func split(_ address: String) -> (host: String, port: String) {
+    if let url: IngressAddress = IngressAddress(address) { return (url.host, String(url.port)) }
     let colon = address.lastIndex(of: ":") ?? address.endIndex
     return (String(address[..<colon].filter { $0 != "[" && $0 != "]" }), String(address[colon...].dropFirst()))
   }

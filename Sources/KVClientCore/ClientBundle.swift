@@ -13,6 +13,8 @@ final class ClientBundle {
   var results: ClientResults
   /// The operations that were neither given to a connection nor set apart for one, in their order.
   var unsent: [Range<Int>]
+  /// The sequence numbers of its writes, once any may have been sent.
+  var reservation: WriteSessions.Reservation?
 
   init(_ operations: ClientOperations, _ tag: ClientConnection.Tag, deadline: UInt64, now: UInt64) {
     self.tag = tag
@@ -40,6 +42,7 @@ extension ClientCore {
   ) {
     precondition(tag == Self.bundleTag(tag), "the tag of an operation")
     hasOperations = true
+    noteScope(of: operations.first)
     bundles.insert(ClientBundle(operations, tag, deadline: deadline, now: now), tag)
     firstDeadline = min(firstDeadline, deadline)
     waiting.append(tag)
@@ -61,7 +64,9 @@ extension ClientCore {
   mutating func setApart(_ tag: ClientConnection.Tag) {
     guard let (bundle, place) = bundle(of: tag), bundle.results.isOpen(place) else { return }
     bundle.results.setApart(place)
-    jobs.insert(Job(bundle.operations[place], deadline: bundle.deadline, timeout: bundle.timeout), tag)
+    let job: Job = Job(bundle.operations[place], deadline: bundle.deadline, timeout: bundle.timeout)
+    job.key = bundle.reservation?.key.advanced(by: place)
+    jobs.insert(job, tag)
   }
 
   /// The same for all operations without a result, of the bundles with a deadline up to this one.
@@ -83,6 +88,7 @@ extension ClientCore {
   mutating func finishIfDone(_ bundle: ClientBundle) {
     guard bundle.results.left == 0, bundles.remove(bundle.tag) != nil else { return }
     recent = nil
+    if let reservation: WriteSessions.Reservation = bundle.reservation { sessions.release(reservation) }
     effects.append(.finishAll(bundle.tag, bundle.results))
   }
 
@@ -123,6 +129,9 @@ extension ClientCore {
     let isPlain = operations.first.version == Greeting.currentVersion && !maps.hasMode(operations.first)
     var count = 0
     bundle.unsent = []
+    if operations.first.needsSessionKey, bundle.reservation == nil {
+      bundle.reservation = sessions.reserve(operations.count)
+    }
     for range in ranges {
       var place = range.lowerBound
       while place < range.upperBound {
@@ -134,7 +143,7 @@ extension ClientCore {
           place = blocked.upperBound
           continue
         }
-        let end = isPlain ? give(operations, rest, bundle.tag(0), now) : place
+        let end = isPlain ? give(operations, rest, bundle.tag(0), bundle.reservation?.key, now) : place
         if end == place {
           let tag = bundle.tag(place)
           setApart(tag)
@@ -164,9 +173,10 @@ extension ClientCore {
   /// Adds the first of these operations to the next REQUESTs of a connection, as long as they belong there. Returns the
   /// place of the first that doesn't, or that needs more than that.
   ///
-  /// - Parameter tag: of the first of the bundle.
+  /// `tag` and `key` are those of the first of the bundle.
   private mutating func give(
-    _ operations: borrowing ClientOperations, _ places: Range<Int>, _ tag: ClientConnection.Tag, _ now: UInt64
+    _ operations: borrowing ClientOperations, _ places: Range<Int>, _ tag: ClientConnection.Tag, _ key: SessionKey?,
+    _ now: UInt64
   ) -> Int {
     let first = places.lowerBound
     guard let link = link(for: operations.partitions[first], now) else { return first }
@@ -182,7 +192,7 @@ extension ClientCore {
       else { break }
       end += 1
     }
-    links[link].connection.add(operations, first..<end, tag)
+    links[link].connection.add(operations, first..<end, tag, key: key)
     return end
   }
 }

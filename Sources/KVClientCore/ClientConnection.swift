@@ -53,6 +53,8 @@ package struct ClientConnection: Sendable {
 
   private var stream: FrameStream
   private var isClosed = false
+  /// While an HTTP upgrade is under way: its response, and the HELLO that follows it.
+  private var upgrade: (response: UpgradeResponse, hello: [UInt8])?
 
   private var output: [UInt8] = []
   private var outputStart = 0
@@ -81,11 +83,13 @@ package struct ClientConnection: Sendable {
   /// - Parameters:
   ///   - sender: a random id of this client.
   ///   - token: what the node may want to see, at most `Greeting.maximumToken` bytes; empty for none.
-  package init(sender: UniqueID, token: [UInt8] = []) {
+  ///   - ingress: the address, if the connection must first be upgraded from HTTP.
+  package init(sender: UniqueID, token: [UInt8] = [], ingress: IngressAddress? = nil) {
     stream = FrameStream(sender: sender, takesValues: true)
     output = [UInt8](unsafeUninitializedCapacity: Greeting.maximumHello) { [stream] buffer, count in
       count = stream.hello(token: token, to: buffer.baseAddress!)
     }
+    if let ingress { upgrade = (UpgradeResponse(), exchange(&output, with: ingress.upgradeRequest)) }
     written = output.count
   }
 
@@ -118,20 +122,34 @@ package struct ClientConnection: Sendable {
   /// - Parameter partition: where its key is, if the operation doesn't know; `isBusy` until there is an answer, unless
   ///   that may take long.
   package mutating func add(_ operation: borrowing ClientOperation, _ tag: Tag, in partition: PartitionID? = nil) {
+    add(operation, tag, in: partition, key: nil)
+  }
+
+  /// The same with the session key of an operation that needs one.
+  mutating func add(_ operation: borrowing ClientOperation, _ tag: Tag, in partition: PartitionID?, key: SessionKey?) {
     precondition(isOpen, "an operation before WELCOME")
+    precondition(operation.needsSessionKey == (key != nil), "a session key is missing or has no place")
     let entry = Entry(tag: tag, partition: operation.isPatient ? nil : partition ?? operation.partition)
     if FrameLayout.headCount + operation.bytes.count > batchLimit, operation.count > operation.valueStart {
       count(entry)
       seal()
-      return addLong(operation, entry)
+      return addLong(operation, entry, key)
     }
     operation.bytes.withUnsafeBytes { add($0, entry) }
+    guard let key else { return }
+    let start: Int = output.count - operation.bytes.count
+    output.withUnsafeMutableBytes { key.write(into: $0.baseAddress! + start) }
+  }
+
+  /// Adds a short operation that neither keeps a partition's order nor counts as urgent. Precondition: `isOpen`.
+  mutating func addUnordered(_ operation: borrowing ClientOperation, _ tag: Tag) {
+    operation.bytes.withUnsafeBytes { add($0, Entry(tag: tag, partition: nil)) }
   }
 
   /// Adds operations of a bundle to the next REQUESTs. Each has room in one, by `batchLimit`. Precondition: `isOpen`.
   ///
-  /// - Parameter tag: of the first of the bundle.
-  mutating func add(_ operations: borrowing ClientOperations, _ places: Range<Int>, _ tag: Tag) {
+  /// `tag` and `key` are those of the first of the bundle.
+  mutating func add(_ operations: borrowing ClientOperations, _ places: Range<Int>, _ tag: Tag, key: SessionKey?) {
     var place = places.lowerBound
     while place < places.upperBound {
       beginBatch(operations.range(place).count)
@@ -140,6 +158,14 @@ package struct ClientConnection: Sendable {
         bytes: batchLimit - (output.count - batchStart))
       operations.bytes.withUnsafeBytes {
         output.append(contentsOf: UnsafeRawBufferPointer(rebasing: $0[operations.range(place..<end)]))
+      }
+      if let key {
+        let offset: Int = output.count - operations.range(place..<end).upperBound
+        output.withUnsafeMutableBytes { output in
+          for place in place..<end {
+            key.advanced(by: place).write(into: output.baseAddress! + (offset + operations.range(place).lowerBound))
+          }
+        }
       }
       for place in place..<end {
         let partition = operations.partitions[place]
@@ -202,12 +228,13 @@ package struct ClientConnection: Sendable {
   }
 
   /// A frame that ends where the operation's value starts, and then the value.
-  private mutating func addLong(_ operation: borrowing ClientOperation, _ entry: Entry) {
+  private mutating func addLong(_ operation: borrowing ClientOperation, _ entry: Entry, _ key: SessionKey?) {
     let (start, valueStart, end) = (operation.recordStart, operation.valueStart, operation.count)
     var frame = [UInt8](repeating: 0, count: FrameLayout.headCount) + operation.bytes[..<valueStart]
     let hash = operation.bytes.withUnsafeBytes { xxh3($0.baseAddress! + valueStart, count: end - valueStart, seed: 0) }
     let id = frame.withUnsafeMutableBytes {
       let base = $0.baseAddress!
+      key?.write(into: base + FrameLayout.headCount)
       RecordLayout.seal(base + FrameLayout.headCount + start, valueStart: valueStart - start, valueHash: hash)
       return stream.request(base, length: $0.count, isLong: true, count: 1)
     }
@@ -253,6 +280,10 @@ package struct ClientConnection: Sendable {
   /// Takes received bytes and tells what they mean. After `closed` nothing more comes. Returns whether a frame ended.
   @discardableResult
   package mutating func receive(_ bytes: UnsafeRawBufferPointer, _ tell: (Event) -> Void) -> Bool {
+    if let state: UpgradeResponse.State = upgrade?.response.receive(bytes) {
+      finishUpgrade(state, tell)
+      return false
+    }
     var offset = 0
     var hasFrame = false
     do throws(CloseReason) {
@@ -266,6 +297,13 @@ package struct ClientConnection: Sendable {
       tell(.closed(reason: nil, "The node sent an invalid frame (\(error)).\(advice)"))
     }
     return hasFrame
+  }
+
+  private mutating func finishUpgrade(_ state: UpgradeResponse.State, _ tell: (Event) -> Void) {
+    guard state != .incomplete, let hello: [UInt8] = upgrade.take()?.hello else { return }
+    guard case .rejected(let reason) = state else { return write(hello) }
+    isClosed = true
+    tell(.closed(reason: nil, reason))
   }
 
   private mutating func read(_ frame: FrameView, _ tell: (Event) -> Void) throws(CloseReason) {
@@ -389,7 +427,8 @@ extension ClientAnswer {
     self.init(status: result.status)
     let revision = result.revision
     self.revision = revision.offset == Offset(0) ? nil : revision
-    isStale = result.staleness != 0
+    (isStale, isCutOff) = (result.staleness != 0, result.staleness == 2)
+    if result.bodyKind == .sentence, self.revision == nil { code = ClientErrorCode(rawValue: revision.epoch.rawValue) }
     guard result.bodyKind == .record else {
       let skipped = result.bodyKind == .mortalValue ? min(8, result.length) : 0
       bytes = [UInt8](result.body.dropFirst(skipped))

@@ -1,57 +1,17 @@
 internal import Wire
 
-/// A connection to a node, from the moment when it is asked for.
-struct ClientLink: Sendable {
-  /// What the client's thread knows it by, from 1 on.
-  let number: Int
-  /// `host:port`.
-  let address: String
-  var connection: ClientConnection
-  /// Who has answered.
-  var node = NodeID.none
-  /// When it was asked for, and when it is given up without a WELCOME: never while its name is looked up.
-  let began: UInt64
-  var greetingDue: UInt64
-  /// When its last whole frame came, and when it was asked for a sign of life since.
-  var heard: UInt64
-  var pinged: UInt64?
-  /// Whether the node has sent bytes since it was asked, or has made room for more.
-  var hasProgress = false
-  /// Whether bytes were left over when it was last sent to.
-  var isFull = false
-  var isConnected = false
-  /// When a large transfer last advanced; nil if none has. `didTransfer` until `advance` has noted the time.
-  var transferredAt: UInt64?
-  var didTransfer = false
-  /// Whether the socket has accepted part of a large upload since the last `advance`.
-  var didUpload = false
-  var sendQueue = SendQueueMonitor()
-
-  /// Whether it takes another operation.
-  var hasRoom: Bool {
-    connection.pending < ClientCore.maximumPending && connection.unsent < ClientCore.maximumUnsent
-  }
-}
-
 // Connections: one to each node that owns what the client uses, as far as these can be reached.
 extension ClientCore {
-  /// Until WELCOME, and until another node is tried at the same time, in milliseconds.
-  private static var greetingTime: UInt64 { 1000 }
-  private static var nextTime: UInt64 { 200 }
   /// Without a whole frame, a node that has something to do is asked for a sign of life. If no byte moves then, it is
   /// left; while a long frame is on its way in either direction, it is asked again.
   private static var quietTime: UInt64 { 500 }
   private static var silentTime: UInt64 { 1000 }
   /// The same of one that waits until there is something to tell.
-  private static var patientTime: UInt64 { 3000 }
+  private static var patientTime: UInt64 { 1500 }
   /// A connection without operations is used this often, so that the node keeps it.
   private static var idleTime: UInt64 { 30_000 }
   /// The longest delay before a node is tried again while others answer.
   private static var maximumOwnerDelay: UInt64 { 30_000 }
-  /// Nodes that are tried at the same time while none answers.
-  private static var maximumTried: Int { 4 }
-  /// Connections at most. Owners beyond that get their operations through others.
-  private static var maximumLinks: Int { 64 }
   /// Milliseconds that a node keeps the question for another ring, and between two questions.
   private static var ringPatience: UInt32 { 60_000 }
   private static var ringInterval: UInt64 { 100 }
@@ -75,7 +35,7 @@ extension ClientCore {
 
   /// The name is known, and the node is being connected to.
   package mutating func resolved(_ number: Int, now: UInt64) {
-    if let link = place(number) { links[link].greetingDue = now + Self.greetingTime }
+    if let link = place(number) { links[link].greetingDue = now + greetingTime }
   }
 
   /// The connection is there.
@@ -132,6 +92,7 @@ extension ClientCore {
     if links[link].connection.isReceivingLargeReply { links[link].transferredAt = now }
     // Taken last, since it may say that this node is down, whose other answers are as good as ever.
     var nextRing: ClientAnswer?
+    var probe: ClientAnswer?
     events.reverse()
     // Taken out, since answers are much to copy.
     while let event = events.popLast() {
@@ -142,7 +103,12 @@ extension ClientCore {
       }
       switch consume event {
       case .open(let greeting): open(link, greeting, now: now)
-      case .answer(Self.ringTag, let answer): nextRing = answer
+      case .answer(Self.ringTag, let answer):
+        links[link].ownPending -= 1
+        nextRing = answer
+      case .answer(Self.probeTag, let answer):
+        links[link].ownPending -= 1
+        probe = answer
       case .answer(let tag, var answer):
         // A node that had no cluster yet when it was greeted has one now.
         answer.cluster = cluster
@@ -151,6 +117,7 @@ extension ClientCore {
       case .closed(let reason, let sentence): closed(link, reason, sentence, now: now)
       }
     }
+    if let probe, let link = place(number) { takeProbe(probe, from: link, now: now) }
     if let nextRing { takeRing(nextRing, from: number, now: now) }
   }
 
@@ -161,14 +128,16 @@ extension ClientCore {
 
   private mutating func open(_ link: Int, _ greeting: Greeting, now: UInt64) {
     let isFirst = firstOpen == nil
-    let isConfigured = places.contains { $0.isGiven && $0.address == links[link].address }
-    guard pin.admit(greeting, isConfigured: isConfigured, hasConnection: !isFirst) else {
+    let verdict: ClusterPin.Verdict = pin.admit(greeting, isConfigured: isConfigured(link), hasConnection: !isFirst)
+    let wasSpare: Bool = links[link].isSpare
+    guard verdict == .admitted, !wasSpare || keepsSpare(link, to: greeting.sender) else {
       effects.append(.disconnect(link: links[link].number))
-      effects.append(.tell(.foreignNode(address: links[link].address)))
+      if verdict == .foreign { effects.append(.tell(.foreignNode(address: links[link].address))) }
       return leave(link, "The node is not a member of this client's cluster.", now: now)
     }
     if let event = pin.move(to: greeting.cluster) { effects.append(.tell(event)) }
     links[link].node = greeting.sender
+    if ring.cutOff.contains(greeting.sender) { links[link].health.noteResult(isCutOff: true, now: now) }
     if let place = places.firstIndex(where: { $0.address == links[link].address }) {
       places[place].failures = 0
       places[place].node = greeting.sender
@@ -180,6 +149,8 @@ extension ClientCore {
       cluster = greeting.cluster
       writes.move(to: cluster, isStillConnected: false)
     }
+    // It takes over from a direct connection to the same node.
+    if wasSpare, links.count(where: { $0.node == greeting.sender }) > 1 { links.insert(links.remove(at: link), at: 0) }
     reconnect()
   }
 
@@ -197,8 +168,14 @@ extension ClientCore {
   }
 
   /// Goes on without a connection.
-  private mutating func leave(_ index: Int, _ reason: String, now: UInt64) {
+  mutating func leave(_ index: Int, _ reason: String, now: UInt64) {
     var link = links.remove(at: index)
+    if let place = places.firstIndex(where: { $0.address == link.address }) {
+      let other: Int? = links.firstIndex { $0.address == link.address }
+      places[place].isUsed = other != nil
+      if let other { places[place].node = links[other].node }
+    }
+    guard !link.isSpare else { return reconnect() }
     lastFailure = "\(link.address): \(reason)"
     effects.append(.tell(.disconnected(address: link.address, reason: reason)))
     if let place = places.firstIndex(where: { $0.address == link.address }) {
@@ -207,7 +184,6 @@ extension ClientCore {
       places[place].notBefore = now + delay(failures)
       places[place].notBeforeOthers = now + delay(failures, most: Self.maximumOwnerDelay)
       places[place].failures += 1
-      places[place].isUsed = false
       next = (place + 1) % places.count
     }
     if ringLink == link.number { ringLink = 0 }
@@ -222,78 +198,28 @@ extension ClientCore {
     reconnect()
   }
 
-  /// Notes anew which connections lead to which nodes.
-  private mutating func reconnect() {
-    let open = links.indices.filter { links[$0].connection.isOpen }
+  /// Notes anew which connections lead to which nodes. Nodes that are cut off are used only if all are.
+  mutating func reconnect() {
+    var open = links.indices.filter { links[$0].isUsable }
+    if open.isEmpty {
+      open = links.indices.filter { links[$0].connection.isOpen }
+    } else if let link = place(ringLink), links[link].health.isCutOff {
+      ringLink = 0
+    }
     firstOpen = open.first
     ring.connect(open.map { (links[$0].node, $0) })
   }
 
-  // MARK: - Opening
-
-  /// Opens a connection to any node that may be tried, if none is open. If it isn't answered soon, the next one is
-  /// tried at the same time.
-  mutating func connectAnywhere(_ now: UInt64) {
-    guard firstOpen == nil, !links.contains(where: { now < $0.began + Self.nextTime }) else { return }
-    if mayTryAnother { connectElsewhere(now) }
-  }
-
-  /// Names that are being looked up don't count: a resolver that hangs mustn't keep the client from known addresses.
-  private var mayTryAnother: Bool { links.count { $0.greetingDue != .max } < Self.maximumTried }
-
-  /// Opens a connection to another node, whatever it owns: one that has answered last time, if there is any.
-  mutating func connectElsewhere(_ now: UInt64) {
-    let order = places.indices.map { (next + $0) % places.count }
-    let due = order.filter { !places[$0].isUsed && places[$0].notBefore <= now }
-    guard let place = due.min(by: { places[$0].failures < places[$1].failures }) else { return }
-    connect(place, now)
-  }
-
-  /// Opens a connection to a node that owns something, at the address that the cluster has or one of those that the
-  /// caller has named. That may be impossible, as from outside a network of containers: then it is tried now and then.
-  mutating func connect(to owner: Int, _ now: UInt64) {
-    let node = ring.page.nodes[owner]
-    ring.notBefore[owner] = .max  // until a connection begins or ends
-    guard links.count < Self.maximumLinks, node.isPresent else { return }
-    let addresses = node.clientAddresses
-    var candidates = places.indices.filter {
-      places[$0].node == node.id || addresses.contains(places[$0].address)
-        || (places[$0].isGiven && places[$0].node == .none)
-    }
-    // Of those with the fewest failures the first is chosen, so the advertised address goes to the front.
-    if let index = candidates.firstIndex(where: { places[$0].address == node.advertised }) {
-      candidates.insert(candidates.remove(at: index), at: 0)
-    }
-    guard !candidates.contains(where: { places[$0].isUsed && places[$0].node == node.id }) else { return }
-    let free = candidates.filter { !places[$0].isUsed }
-    if let place = free.filter({ places[$0].notBeforeOthers <= now }).min(by: {
-      places[$0].failures < places[$1].failures
-    }) {
-      connect(place, now)
-    } else if let time = free.map({ places[$0].notBeforeOthers }).min() {
-      ring.notBefore[owner] = time
-    }
-  }
-
-  private mutating func connect(_ place: Int, _ now: UInt64) {
-    linkCount += 1
-    let (address, attempt) = (places[place].address, places[place].attempts)
-    places[place].attempts += 1
-    places[place].isUsed = true
-    links.append(
-      ClientLink(
-        number: linkCount, address: address, connection: ClientConnection(sender: sender, token: token), began: now,
-        greetingDue: now + Self.greetingTime, heard: now))
-    effects.append(.tell(.connecting(address: address)))
-    effects.append(.connect(link: linkCount, address: address, attempt: attempt))
-  }
-
   // MARK: - The ring
+
+  /// A node without a cluster is not asked before the first operation, which may be what founds the cluster.
+  var wantsRing: Bool { ringLink == 0 && (hasOperations || cluster != .none) }
 
   /// Has a node tell when the ring changes.
   mutating func askForRing(_ now: UInt64) {
-    guard ringLink == 0, now >= ringDue,
-      let link = links.firstIndex(where: { $0.connection.isOpen && $0.connection.hasRing })
+    guard now >= ringDue,
+      let link = links.firstIndex(where: { $0.isUsable && $0.connection.hasRing })
+        ?? links.firstIndex(where: { $0.connection.isOpen && $0.connection.hasRing })
     else { return }
     var terms = ClientTerms()
     terms.range = FrameRange(from: ring.page.cluster == cluster ? ring.page.version : 0)
@@ -302,6 +228,7 @@ extension ClientCore {
       return
     }
     links[link].connection.add(question, Self.ringTag)
+    links[link].ownPending += 1
     ringLink = links[link].number
   }
 
@@ -319,7 +246,8 @@ extension ClientCore {
     if let event = pin.move(to: cluster) { effects.append(.tell(event)) }
     writes.move(to: cluster, isStillConnected: true)
     tellChanges(before)
-    learnPlaces()
+    if !usesIngress { learnPlaces() }
+    forgetFailures(since: before)
     reconnect()
     // What a node that is down was given may be repeated elsewhere.
     for node in page.nodes where !node.isPresent {
@@ -339,7 +267,21 @@ extension ClientCore {
         places.append(ClientPlace(address: address, isGiven: false, node: node.id))
       }
     }
+    for place in places.indices {
+      places[place].mayBeBalancer = places[place].isGiven && !addresses.contains(places[place].address)
+    }
     next = next % places.count
+  }
+
+  /// Ends the back-off for nodes that have joined or returned.
+  private mutating func forgetFailures(since before: RingPage) {
+    for node in ring.page.nodes
+    where node.isPresent && !before.nodes.contains(where: { $0.id == node.id && $0.isPresent }) {
+      spares.reset()
+      for place in places.indices where node.clientAddresses.contains(places[place].address) {
+        (places[place].failures, places[place].notBeforeOthers) = (0, 0)
+      }
+    }
   }
 
   private mutating func tellChanges(_ before: RingPage) {
@@ -406,7 +348,7 @@ extension ClientCore {
     if let pinged = links[link].pinged { return pinged + Self.silentTime }
     let heard = links[link].heard
     if links[link].connection.urgent > 0 { return heard + Self.quietTime }
-    let isAwaited = links[link].connection.pending > (ringLink == links[link].number ? 1 : 0)
+    let isAwaited = links[link].callerPending > 0 || links[link].health.sentAt != nil
     return heard + (isAwaited ? Self.patientTime : Self.idleTime)
   }
 
@@ -418,13 +360,14 @@ extension ClientCore {
     for link in links.indices {
       if links[link].connection.isOpen {
         isOpen = true
-        time = min(time, answerEnd(link), links[link].sendQueue.due)
+        time = min(time, answerEnd(link), links[link].sendQueue.due, links[link].health.due)
       } else {
         time = min(time, links[link].greetingDue)
       }
     }
     if isOpen {
-      let asks = hasOperations && ringLink == 0 && links.contains(where: \.connection.hasRing)
+      if wantsSpare { time = min(time, spares.notBefore) }
+      let asks = wantsRing && links.contains(where: \.connection.hasRing)
       return asks ? min(time, ringDue) : time
     }
     guard count > 0, mayTryAnother else { return time }

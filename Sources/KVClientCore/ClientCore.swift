@@ -45,6 +45,10 @@ package struct ClientCore: ~Copyable {
     var mayAskForRevision = true
     /// Why it has no result yet.
     var reason: String?
+    /// Its session key, from the first attempt on.
+    var key: SessionKey?
+    /// Nil if the key belongs to the reservation of a bundle.
+    var reservation: WriteSessions.Reservation?
 
     init(_ operation: ClientOperation?, deadline: UInt64, timeout: UInt64) {
       self.operation = operation
@@ -77,8 +81,13 @@ package struct ClientCore: ~Copyable {
   /// The connection that was asked for another ring, 0 for none, and when to ask again.
   var ringLink = 0
   var ringDue: UInt64 = 0
-  /// Nobody is asked for the ring before the first operation: that may be what founds the cluster.
   var hasOperations = false
+  /// Whether the addresses are URLs. The client then connects to no other address.
+  let usesIngress: Bool
+  var spares: SpareSchedule = SpareSchedule()
+  /// The map that probes list; nil while none is known that the token may read.
+  var probedMap: [UInt8]?
+  var sessions: WriteSessions
   private(set) var maps = ClientMaps()
   var writes = ClientWrites()
   /// By partition, the connection that had the last operation on it.
@@ -108,7 +117,7 @@ package struct ClientCore: ~Copyable {
   package var effects: [ClientEffect] = []
 
   /// - Parameters:
-  ///   - addresses: of nodes, `host:port`; at least one.
+  ///   - addresses: at least one; either all `host:port`, or all URLs as in `IngressAddress`.
   ///   - token: see `ClientConnection`.
   ///   - seed: any number; it decides on which node the client begins, and how long its delays are.
   ///   - followsNewCluster: see `ClusterPin`.
@@ -119,7 +128,10 @@ package struct ClientCore: ~Copyable {
     pin.followsNewCluster = followsNewCluster
     self.sender = sender
     self.token = token
-    places = addresses.map { ClientPlace(address: $0, isGiven: true) }
+    sessions = WriteSessions(client: sender)
+    probedMap = token.isEmpty ? [] : nil
+    usesIngress = IngressAddress(addresses[0]) != nil
+    places = addresses.map { [usesIngress] in ClientPlace(address: $0, isGiven: true, mayBeBalancer: usesIngress) }
     random = SplitMix64(seed: seed)
     next = Int(random.next() % UInt64(addresses.count))
   }
@@ -134,7 +146,10 @@ package struct ClientCore: ~Copyable {
   package mutating func submit(
     _ operation: ClientOperation?, _ tag: ClientConnection.Tag, deadline: UInt64, now: UInt64
   ) {
-    if operation != nil { hasOperations = true }
+    if let operation {
+      hasOperations = true
+      noteScope(of: operation)
+    }
     let job = Job(operation, deadline: deadline, timeout: deadline - min(deadline, now))
     if let timeout = operation?.workerTimeout { job.timeoutEnd = now + UInt64(timeout) }
     job.waitEnd = operation?.writeWait.map { now + $0 }
@@ -159,8 +174,16 @@ package struct ClientCore: ~Copyable {
   }
 
   mutating func finish(_ tag: ClientConnection.Tag, _ result: Result<ClientAnswer, ClientFailure>) {
-    jobs.remove(tag)
+    retire(tag)
     deliver(tag, result)
+  }
+
+  /// Removes a job. Later writes acknowledge its result.
+  @discardableResult
+  private mutating func retire(_ tag: ClientConnection.Tag) -> Job? {
+    let job: Job? = jobs.remove(tag)
+    if let reservation: WriteSessions.Reservation = job?.reservation { sessions.release(reservation) }
+    return job
   }
 
   /// Tells whoever asked.
@@ -234,17 +257,27 @@ package struct ClientCore: ~Copyable {
   mutating func take(_ answer: ClientAnswer, _ tag: ClientConnection.Tag, from link: Int, now: UInt64) {
     setApart(tag)
     guard answer.isFailure else {
-      guard let job = jobs.remove(tag), let operation = job.operation else { return }
+      guard let job = retire(tag), let operation = job.operation else { return }
       learn(answer, operation, from: link)
       if job.refusedBy > 0, job.refusedBy != links[link].number { prefer(link, now) }
       return deliver(tag, .success(answer))
     }
+    var failure: ClientAnswer = answer
+    if links[link].connection.version < Greeting.deletionVersion {
+      failure.code = ClientErrorCode(status: answer.status, legacyMessage: answer.bytes)
+    }
+    takeFailure(failure, tag, from: link, now: now)
+  }
+
+  private mutating func takeFailure(_ answer: ClientAnswer, _ tag: ClientConnection.Tag, from link: Int, now: UInt64) {
     guard let job = jobs[tag], let operation = job.operation else { return }
     // The caller of a waiting write falls back to polling.
-    if job.waitEnd != nil, answer.isUnsupported { return refuse(tag, answer.status, answer.sentence) }
-    guard [429, 503, 504].contains(answer.status), operation.isRepeatable else {
-      if answer.status == 504 { return finish(tag, .failure(.unknown(answer.sentence))) }
-      if answer.status == 429 || answer.status == 503 { return finish(tag, .failure(.unavailable(answer.sentence))) }
+    if job.waitEnd != nil, answer.code == .upgradeRequired { return refuse(tag, answer.status, answer.sentence) }
+    if answer.code == .lapsed || answer.code == .acknowledged || answer.status == 504 && !operation.isRepeatable {
+      return finish(tag, .failure(.unknown(answer.sentence)))
+    }
+    // After 429 and 503 nothing was applied, so even a write without an idempotency key is retried.
+    guard [429, 503, 504].contains(answer.status) else {
       let answer: ClientAnswer = answer.withHandlerStatus
       // What this attempt says isn't true of an earlier one: nodes remember only results below 500, and look at a
       // token's rights before they look for a result.
@@ -278,6 +311,11 @@ package struct ClientCore: ~Copyable {
   }
 
   private mutating func learn(_ answer: ClientAnswer, _ operation: borrowing ClientOperation, from link: Int) {
+    if links[link].callerPending == 0, answer.status < 300 || answer.status == 404, !answer.isCutOff,
+      operation.revealsCutOff
+    {
+      links[link].health.noteProof()
+    }
     guard let revision = answer.revision, answer.status < 300 else { return }
     maps.learn(revision, of: operation)
     #if DEBUG
@@ -307,8 +345,10 @@ package struct ClientCore: ~Copyable {
     if now >= firstDelay { resume(now) }
     watchLinks(now)
     if count > 0 || linkCount == 0 { connectAnywhere(now) }
-    if hasOperations { askForRing(now) }
+    if wantsRing { askForRing(now) }
     fill(now)
+    probeLinks(now)
+    if now >= spares.notBefore { connectSpare(now) }
     return max(now, min(firstDeadline, firstDelay, linksDue(now)))
   }
 
@@ -378,7 +418,8 @@ package struct ClientCore: ~Copyable {
       let release =
         [Greeting.ringVersion: "0.2.0", Greeting.settingsVersion: "0.3.0", Greeting.syncVersion: "0.4.0"][
           operation.version] ?? "0.5.0"
-      refuse(tag, 503, "This feature requires kvd \(release) or later on all nodes.")
+      let message: String = "This feature requires kvd \(release) or later on all nodes."
+      refuse(tag, 503, ClientErrorCode.upgradeRequired.tagging(message))
       return true
     }
     return give(operation, job, tag, now)
@@ -414,7 +455,11 @@ package struct ClientCore: ~Copyable {
       // A retry only gets the remaining time, so that no worker's result is applied after the timeout.
       links[place].connection.add(operation.withWorkerTimeout(UInt32(job.timeoutEnd - now)), tag, in: partition)
     } else {
-      links[place].connection.add(operation, tag, in: partition)
+      if operation.needsSessionKey, job.key == nil {
+        job.reservation = sessions.reserve(1)
+        job.key = job.reservation?.key
+      }
+      links[place].connection.add(operation, tag, in: partition, key: job.key)
     }
     return true
   }
@@ -443,7 +488,7 @@ package struct ClientCore: ~Copyable {
   private mutating func link(for partition: PartitionID, _ job: borrowing Job, _ now: UInt64) -> Int? {
     guard let first = link(for: partition, now) else { return nil }
     guard job.refusedBy == links[first].number else { return first }
-    let others = links.indices.filter { $0 != first && links[$0].connection.isOpen }
+    let others = links.indices.filter { $0 != first && links[$0].isUsable }
     return others.isEmpty ? first : others[job.attempts % others.count]
   }
 }

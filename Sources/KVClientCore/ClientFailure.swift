@@ -20,6 +20,10 @@ package struct ClientAnswer: Equatable, Sendable {
   package var revision: Revision?
   /// Whether another node may have a newer value.
   package var isStale = false
+  /// Whether the node that read it cannot reach a majority.
+  var isCutOff: Bool = false
+  /// The cause of a failure, if it has a code of its own.
+  package var code: ClientErrorCode?
   /// A value, a part of one, a page, or the sentence that says why the operation failed.
   package var bytes: [UInt8] = []
   /// Of a value: milliseconds since 1970 when it was written.
@@ -36,16 +40,16 @@ package struct ClientAnswer: Equatable, Sendable {
 
   /// Whether the operation failed.
   package var isFailure: Bool { status >= 400 }
-  /// Whether it was refused because some node is too old for it.
-  var isUnsupported: Bool { status == 503 && bytes.starts(with: "Not applied: this feature requires version".utf8) }
   /// The same result without the offset that marks a handler's status.
   var withHandlerStatus: ClientAnswer {
     var result: ClientAnswer = self
     result.status %= Int(JobAnswer.ownStatusOffset)
     return result
   }
-  /// The node's own words, or a few where it sent none.
+  /// The node's own words, or a few where it sent none, tagged with the code.
   package var sentence: String {
-    bytes.isEmpty ? "The node responded with status \(status)." : String(decoding: bytes, as: UTF8.self)
+    let text: String =
+      bytes.isEmpty ? "The node responded with status \(status)." : String(decoding: bytes, as: UTF8.self)
+    return code?.tagging(text) ?? text
   }
 }

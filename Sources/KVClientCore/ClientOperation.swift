@@ -12,8 +12,10 @@ package struct ClientTerms: Sendable {
   package var minimum: Revision?
   /// What makes the operation one that may be repeated; empty for none.
   package var idempotencyKey: [UInt8] = []
-  /// The same as two numbers, which need no memory of their own; nil for none.
-  package var once: (UInt64, UInt64)?
+  /// The same without memory of its own; nil for none.
+  package var once: ClientRetryKey?
+  /// Whether an atomic batch only reads, so that it needs no idempotency key.
+  package var isReadOnly: Bool = false
   /// A JSON Pointer; nil for none.
   package var pointer: [UInt8]?
   /// Write concern, read level and timeout; nil for the node's own.
@@ -30,12 +32,12 @@ package struct ClientTerms: Sendable {
   /// Whether there is nothing but what most operations have.
   var isUsual: Bool {
     revision == nil && minimum == nil && idempotencyKey.isEmpty && pointer == nil && concern == nil && listing == nil
-      && range == nil && bounds == nil
+      && range == nil && bounds == nil && (once == nil || once == .session)
   }
 
   /// Calls `body` with terms that point into these.
   func withTerms<Result>(_ body: (OperationTerms) -> Result) -> Result {
-    let idempotencyKey = once.map(ClientTerms.bytes) ?? idempotencyKey
+    let idempotencyKey = once?.bytes ?? idempotencyKey
     return idempotencyKey.withUnsafeBytes { once in
       (pointer ?? []).withUnsafeBytes { path in
         var terms = OperationTerms()
@@ -53,11 +55,6 @@ package struct ClientTerms: Sendable {
       }
     }
   }
-
-  /// An idempotency key of two numbers.
-  private static func bytes(_ once: (UInt64, UInt64)) -> [UInt8] {
-    withUnsafeBytes(of: (once.0.littleEndian, once.1.littleEndian)) { [UInt8]($0) }
-  }
 }
 
 /// An operation as it stands in a REQUEST. It is made by whoever asks, so that many threads share that work, and kept
@@ -72,6 +69,8 @@ package struct ClientOperation: Sendable {
   let valueStart: Int
   /// Whether a second execution does no harm: reads, touches, settings, and writes with an idempotency key.
   package let isRepeatable: Bool
+  /// Whether its idempotency key is a placeholder, which a connection fills in as it copies the operation.
+  let needsSessionKey: Bool
   /// Whether it changes anything.
   package let isWrite: Bool
   /// Whether its answer may take long because there is nothing to tell yet. It keeps no order.
@@ -115,7 +114,8 @@ package struct ClientOperation: Sendable {
   /// An operation that was written.
   private init(_ operation: FrameOperation, _ terms: borrowing ClientTerms, _ bytes: [UInt8]) {
     self.bytes = bytes
-    isWrite = operation.isWrite
+    isWrite = operation.isWrite && !terms.isReadOnly
+    needsSessionKey = terms.once == .session
     isRepeatable =
       !isWrite || operation == .touch || operation == .setMapSettings || operation == .deleteKeys || terms.once != nil
       || !terms.idempotencyKey.isEmpty
@@ -173,6 +173,7 @@ package struct ClientOperation: Sendable {
     (count, recordStart, valueStart, partition) = Self.places(bytes)
     (isRepeatable, isWrite, isPatient) = (other.isRepeatable, other.isWrite, other.isPatient)
     (hasKey, version, isContent) = (other.hasKey, other.version, other.isContent)
+    needsSessionKey = other.needsSessionKey
   }
 
   /// The length of an operation with a key, where its record and the value of that begin, and the key's partition.
@@ -225,6 +226,12 @@ package struct ClientOperation: Sendable {
     valueStart = other.valueStart + FrameRevision.count
     (isRepeatable, isWrite, isPatient) = (other.isRepeatable, other.isWrite, other.isPatient)
     (partition, hasKey, version, isContent) = (other.partition, other.hasKey, other.version, false)
+    needsSessionKey = false
+  }
+
+  /// Whether a node that is cut off would refuse it, or mark its result.
+  var revealsCutOff: Bool {
+    isWrite ? hasKey : isContent && bytes.withUnsafeBytes { OperationView($0.baseAddress!).concern == nil }
   }
 
   /// The timeout of a request for a worker, in milliseconds; nil for other operations, or if it has none.
@@ -299,12 +306,9 @@ package struct ClientOperation: Sendable {
       at.storeBytes(of: 0, toByteOffset: FrameLayout.padded(length) - 8, as: UInt64.self)
       let conditions = once == nil ? 0 : OperationLayout.idempotencyCondition
       RequestWriter.writeHead(operation, .reply, conditions: conditions, length: length, to: at)
-      if let once {
-        // Its length, the two numbers, and zeros.
-        at.storeBytes(of: 0, toByteOffset: start - 8, as: UInt64.self)
-        at.storeBytes(of: UInt16(16).littleEndian, toByteOffset: 8, as: UInt16.self)
-        at.storeBytes(of: once.0.littleEndian, toByteOffset: 10, as: UInt64.self)
-        at.storeBytes(of: once.1.littleEndian, toByteOffset: 18, as: UInt64.self)
+      if once != nil {
+        (at + OperationLayout.headCount).initializeMemory(as: UInt8.self, repeating: 0, count: onceCount)
+        at.storeBytes(of: UInt16(SessionKey.count).littleEndian, toByteOffset: 8, as: UInt16.self)
       }
       head.write(to: at + start, length: length - start, mapCount: map.count, keyCount: key.count)
       at.storeBytes(of: 0, toByteOffset: start + 4, as: UInt32.self)
@@ -314,8 +318,8 @@ package struct ClientOperation: Sendable {
     }
   }
 
-  /// Bytes of an idempotency key of two numbers, with its length and padding.
-  private static var onceCount: Int { FrameLayout.padded(2 + 16) }
+  /// Bytes of a session key, with its length and padding.
+  private static var onceCount: Int { FrameLayout.padded(2 + SessionKey.count) }
 
   /// Bytes that `write` fills.
   @inline(__always)

@@ -27,18 +27,16 @@ package struct ClientOperations: Sendable {
   ///
   /// - Parameters:
   ///   - values: one for each key; none for an operation without.
-  ///   - once: the idempotency key of the first, as two numbers, of which the second grows with each; nil for none.
+  ///   - terms: their only possible idempotency key is a session key.
   /// - Throws: a refusal of a map's name that no operation has room for.
   package init(
-    _ operation: FrameOperation, map: [UInt8], keys: [String], values: [[UInt8]] = [], terms: ClientTerms,
-    once: (UInt64, UInt64)? = nil
+    _ operation: FrameOperation, map: [UInt8], keys: [String], values: [[UInt8]] = [], terms: ClientTerms
   ) throws(ClientFailure) {
     precondition(!keys.isEmpty && keys.count <= Self.maximumCount && (values.isEmpty || values.count == keys.count))
     precondition(terms.revision == nil && terms.minimum == nil && terms.idempotencyKey.isEmpty)
-    var terms = terms
-    terms.once = once
+    precondition(terms.once == nil || terms.once == .session)
     first = try ClientOperation(operation, map: map, key: keys[0], value: values.first ?? [], terms: terms)
-    // What is in front of the key is the same in all but for lengths and numbers.
+    // What is in front of the key is the same in all but for lengths.
     let headCount = first.valueStart - keys[0].utf8.count
     var starts = [0]
     starts.reserveCapacity(keys.count + 1)
@@ -61,7 +59,6 @@ package struct ClientOperations: Sendable {
           } else {
             values[place].withUnsafeBytes { head.write(keys[place], $0, to: target) }
           }
-          if let once { Head.number(once.1 &+ UInt64(place), target) }
           partitions.append(PartitionID(hash: OperationView(target.baseAddress!).record.hash))
         }
       }
@@ -92,13 +89,6 @@ package struct ClientOperations: Sendable {
       base.storeBytes(of: UInt32(count).littleEndian, toByteOffset: 4, as: UInt32.self)
       base.storeBytes(of: UInt32(count - recordStart).littleEndian, toByteOffset: recordStart, as: UInt32.self)
       base.storeBytes(of: UInt16(keyCount).littleEndian, toByteOffset: recordStart + 24, as: UInt16.self)
-    }
-
-    /// Writes the second number of an idempotency key, which is the first condition: behind its length and the first
-    /// number.
-    @inline(__always)
-    static func number(_ number: UInt64, _ target: UnsafeMutableRawBufferPointer) {
-      target.storeBytes(of: number.littleEndian, toByteOffset: OperationLayout.headCount + 2 + 8, as: UInt64.self)
     }
   }
 

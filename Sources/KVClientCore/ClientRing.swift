@@ -8,11 +8,14 @@ struct ClientRing: Sendable {
   /// again whether there can be one.
   private(set) var links: [Int?] = []
   var notBefore: [UInt64] = []
+  /// The members whose last probe found them cut off.
+  private(set) var cutOff: [NodeID] = []
 
   /// Takes a newer page of the same cluster, or one of another cluster. Returns whether it was taken.
   mutating func take(_ newer: RingPage) -> Bool {
     guard !newer.owners.isEmpty, newer.cluster != page.cluster || newer.version > page.version else { return false }
     page = newer
+    cutOff.removeAll { node in !newer.nodes.contains { $0.id == node } }
     links = [Int?](repeating: nil, count: page.nodes.count)
     notBefore = [UInt64](repeating: 0, count: page.nodes.count)
     return true
@@ -30,6 +33,20 @@ struct ClientRing: Sendable {
     page.owners.isEmpty || owner(of: partition).map { page.nodes[$0].id } == node
   }
 
+  /// Any partition of a node; nil if it owns none.
+  func partition(ownedBy node: NodeID) -> Int? {
+    page.nodes.firstIndex { $0.id == node }.flatMap { page.owners.firstIndex(of: UInt16($0)) }
+  }
+
+  /// Whether the node is a member that is not known to be down.
+  func isPresent(_ node: NodeID) -> Bool { page.nodes.contains { $0.id == node && $0.isPresent } }
+
+  /// Records the result of a probe, which outlives the connection.
+  mutating func note(_ node: NodeID, isCutOff: Bool) {
+    cutOff.removeAll { $0 == node }
+    if isCutOff, has(node) { cutOff.append(node) }
+  }
+
   /// Whether it has this node.
   func has(_ node: NodeID) -> Bool { page.nodes.contains { $0.id == node } }
 
@@ -44,10 +61,12 @@ struct ClientRing: Sendable {
 
 /// Where a node may be, and how it has answered there.
 struct ClientPlace: Sendable {
-  /// `host:port`.
+  /// `host:port`, or a URL.
   let address: String
   /// Whether the caller has named it: it is never forgotten.
   let isGiven: Bool
+  /// Whether it is given and is no member's own address, so that each connection may lead to another node.
+  var mayBeBalancer: Bool = false
   /// Who answered there last, or is there by the ring; `.none` if nobody knows.
   var node = NodeID.none
   /// Attempts since the last one that a node answered, and all attempts.

@@ -31,6 +31,10 @@ package struct ClientWatch: Sendable {
     var isGone = false
     /// When it is to say how far its logs are. The removals behind that are soon forgotten.
     var placesAt: UInt64 = 0
+    /// When the wait of its last request ends.
+    var waitEnd: UInt64 = 0
+    /// When it last had no more changes.
+    var currentAt: UInt64 = 0
   }
 
   /// What an answer says.
@@ -48,6 +52,7 @@ package struct ClientWatch: Sendable {
 
   private let map: [UInt8]
   private let prefix: [UInt8]
+  private let wait: UInt32
   /// By partition: the last record that is known, and of one that is being read from its beginning, up to where
   /// removals needn't be told.
   package private(set) var offsets: [UInt64]
@@ -61,7 +66,9 @@ package struct ClientWatch: Sendable {
   /// - Parameters:
   ///   - prefix: what the keys begin with.
   ///   - offsets: how far each partition is known; nil for not at all. `ChangePage.Place.end` stands for all there is.
-  package init(map: [UInt8], prefix: [UInt8], offsets: [UInt64]? = nil) {
+  ///   - wait: milliseconds for which a request waits for a change; at most `patience`.
+  package init(map: [UInt8], prefix: [UInt8], offsets: [UInt64]? = nil, wait: UInt32 = ClientWatch.patience) {
+    self.wait = wait
     self.map = map
     self.prefix = prefix
     self.offsets = offsets ?? [UInt64](repeating: 0, count: partitionCount)
@@ -72,6 +79,9 @@ package struct ClientWatch: Sendable {
 
   /// Whether all that existed has been told.
   package var isWhole: Bool { !source.contains(-1) && sources.allSatisfy { $0.isGone || $0.isWhole } }
+
+  /// The time up to which all changes are known; nil unless `isWhole`.
+  package var currentAt: UInt64? { isWhole ? sources.lazy.filter { !$0.isGone }.map(\.currentAt).min() : nil }
 
   // MARK: - Questions
 
@@ -87,14 +97,18 @@ package struct ClientWatch: Sendable {
     var questions: [(source: Int, operation: ClientOperation)] = []
     for number in sources.indices where !sources[number].isAsked && !sources[number].isGone {
       let wantsPlaces = sources[number].isWhole && now >= sources[number].placesAt
-      questions.append((number, try question(number, wantsPlaces: wantsPlaces)))
+      // After a delay, the source should confirm at once that nothing is missing.
+      let isLate: Bool = now > sources[number].currentAt + UInt64(wait)
+      let wait: UInt32 = wantsPlaces || isLate && sources[number].isWhole ? 0 : wait
+      questions.append((number, try question(number, wantsPlaces: wantsPlaces, wait: wait)))
+      sources[number].waitEnd = now + UInt64(wait)
       sources[number].isAsked = true
       if wantsPlaces || !sources[number].isWhole { sources[number].placesAt = now + UInt64(Self.patience) }
     }
     return questions
   }
 
-  private func question(_ number: Int, wantsPlaces: Bool) throws(ClientFailure) -> ClientOperation {
+  private func question(_ number: Int, wantsPlaces: Bool, wait: UInt32) throws(ClientFailure) -> ClientOperation {
     let source = sources[number]
     var page = ChangePage()
     if source.isWhole {
@@ -109,7 +123,7 @@ package struct ClientWatch: Sendable {
     }
     var terms = ClientTerms()
     terms.listing = FrameListing(partition: UInt16(source.partition), keys: 1, slots: 1)
-    terms.concern = FrameConcern(read: .committed, timeout: wantsPlaces ? 0 : ClientWatch.patience)
+    terms.concern = FrameConcern(read: .committed, timeout: wait)
     return try ClientOperation(
       .readChanges, map: map, key: [UInt8(ascii: "/")] + prefix, value: page.bytes, terms: terms)
   }
@@ -117,7 +131,7 @@ package struct ClientWatch: Sendable {
   // MARK: - Answers
 
   /// Takes a source's answer.
-  package mutating func take(_ answer: ClientAnswer, from number: Int) -> News {
+  package mutating func take(_ answer: ClientAnswer, from number: Int, now: UInt64) -> News {
     sources[number].isAsked = false
     return answer.bytes.withUnsafeBytes { bytes in
       guard answer.status == 200, let page = ChangePage(bytes) else {
@@ -135,6 +149,8 @@ package struct ClientWatch: Sendable {
         sources[number].isWhole = false
         return .changes([])
       }
+      // A reply that is read after a pause of this process is as old as its request.
+      if page.isWhole { sources[number].currentAt = min(now, sources[number].waitEnd) }
       return take(page, UnsafeRawBufferPointer(rebasing: bytes[min(page.recordsStart, bytes.count)...]), from: number)
     }
   }

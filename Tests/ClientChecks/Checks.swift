@@ -319,7 +319,7 @@ import Logging
     } catch KVError.unavailable(let reason) {
       expect(reason.contains("127.0.0.1:1"))
     }
-    for malformed in ["http://n1:3000", "n1:99999", "fd00::1"] {
+    for malformed in ["ftp://n1:3000", "http://n1,n2", "http://a@n1", "n1:99999", "fd00::1"] {
       await expectRefusal(400) { try await KVClient(join: [malformed]) }
     }
     try await KVClient(join: [" 127.0.0.1:1-2, \(address)\r\n"]).close()

@@ -62,14 +62,15 @@ extension Checks {
       for count in [limit, limit + 1] {
         try await texts.update("k", to: text(count), ttl: ttl)
         if isTouched { try await texts.touch("k", ttl: .seconds(60)) }
-        if count == limit {
-          expect(try await texts.take("k") == text(count))
-        } else {
-          await expectRefusal(413) { try await texts.exchange("k", for: text(count)) }
-          await expectRefusal(413) { try await texts.take("k") }
-        }
+        expect(try await texts.exchange("k", for: text(count)) == text(count))
+        expect(try await texts.take("k") == text(count))
       }
     }
+    try await texts.update("k", to: text(2 << 20))
+    await expectRefusal(413) { try await texts.exchange("k", for: "") }
+    await expectConflict { try await texts.take("k", if: .absent) }
+    expect(try await texts.take("k") == text(2 << 20))
+    expect(try await texts["k"] == nil)
   }
 
   static func invalidEdits(_ kv: KVClient) async throws {
@@ -102,21 +103,24 @@ extension Checks {
     await expectRefusal(400) { try await bank.batch([.increment("r", min: 2, max: 1)]) }
     await expectRefusal(414) { try await bank.batch([.increment("r"), .get(text(16 << 10 + 1))]) }
     expect(try await bank["r"] == 2)
+    // A batch that was applied returns, even if its results have another type.
+    let lists: KVMap<[Int]> = kv.map("bank")
+    let applied: [KVResult<[Int]>] = try await lists.batch([.increment("r"), .get("r")])
+    expect(applied.allSatisfy { $0.value == nil && $0.decodingError is DecodingError })
+    await expectError(matching: { $0 is DecodingError }, { try await lists.batch([.get("r")]) })
+    expect(try await bank["r"] == 3)
   }
 
   static func batchLimits(_ kv: KVClient) async throws {
     let bank = kv.map("bank", of: String.self)
     _ = try await bank.batch([.update("k", to: text(32_733))])
     await expectRefusal(413) { try await bank.batch([.update("k", to: text(32_734))]) }
-    await expectRefusal(413) { try await bank.batch([.remove("r"), .get("k")]) }
+    // Results beyond 4 KiB are not kept for retries, but are returned.
+    expect(try await bank.batch([.increment("large"), .get("k")]).map(\.value) == ["1", text(32_733)])
+    expect(try await bank.batch([.get("k")]).first?.value == text(32_733))
+    _ = try await bank.batch((0..<110).map { .update("n\($0)", to: "") })
+    await expectRefusal(413) { try await bank.batch([.remove("r")] + Array(repeating: .get("k"), count: 40)) }
     expect(try await bank["r"] != nil)
-    // The size of the results depends on the digits of the revisions, so this boundary isn't exact.
-    try await bank.update("k", to: text(4030))
-    expect(try await bank.batch([.get("k")]).first?.value == text(4030))
-    try await bank.update("k", to: text(4050))
-    await expectRefusal(413) { try await bank.batch([.get("k")]) }
-    _ = try await bank.batch((0..<80).map { .update("n\($0)", to: "") })
-    await expectRefusal(413) { try await bank.batch((0..<110).map { .update("n\($0)", to: "") }) }
   }
 
   static func handlerErrors(_ kv: KVClient) async throws {

@@ -24,7 +24,10 @@ extension Checks {
     try await first.touch(ttl: .milliseconds(20))
     let second: KVJob<Int> = try await queue.take(wait: .seconds(30))[0]
     expect(second.attempt == 2)
-    await expectRefusal(409) { try await first.done() }
+    let isStale: (any Error) -> Bool = {
+      KVError.Code.invalidState ~= $0 && ($0 as? KVError)?.codeName == "stale-ticket"
+    }
+    await expectError(matching: isStale) { try await first.done() }
     expect(try await queue.done([first]) == [1])
     try await second.retry()
     expect(try await queue.deadLetters().map { try $0.value } == [7])

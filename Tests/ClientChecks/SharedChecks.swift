@@ -22,6 +22,7 @@ extension Checks {
     try await firstCursor(kv)
     try await changes(kv)
     try await logs(kv)
+    try await logAdministration(kv)
     try await queues(kv)
     try await locks(kv)
     try await replicas(kv)

@@ -9,8 +9,10 @@ import Wire
   private func keys(_ count: Int) -> [String] { (0..<count).map { "k\($0)" } }
 
   /// Increments that count once each.
-  private func increments(_ keys: [String], once: (UInt64, UInt64)? = (7, 1)) -> ClientOperations {
-    try! ClientOperations(.increment, map: [], keys: keys, terms: ClientTerms(), once: once)
+  private func increments(_ keys: [String], once: ClientRetryKey? = .session) -> ClientOperations {
+    var terms: ClientTerms = ClientTerms()
+    terms.once = once
+    return try! ClientOperations(.increment, map: [], keys: keys, terms: terms)
   }
 
   private func submit(
@@ -37,14 +39,11 @@ import Wire
   @Test("an operation has the same bytes in a bundle and alone")
   func bytes() throws {
     var terms = ClientTerms()
-    (terms.contentType, terms.timeToLive) = (ContentType.json, 60_000)
+    (terms.contentType, terms.timeToLive, terms.once) = (ContentType.json, 60_000, .session)
     let keys = ["a", "longer/ä", String(repeating: "k", count: 300)]
     let values: [[UInt8]] = [[1, 2, 3], [], [UInt8](repeating: 7, count: 1000)]
-    let bundle = try ClientOperations(.put, map: [109], keys: keys, values: values, terms: terms, once: (5, 255))
+    let bundle = try ClientOperations(.put, map: [109], keys: keys, values: values, terms: terms)
     for (place, key) in keys.enumerated() {
-      terms.idempotencyKey = withUnsafeBytes(of: (UInt64(5).littleEndian, UInt64(255 + place).littleEndian)) {
-        [UInt8]($0)
-      }
       let alone = try ClientOperation(.put, map: [109], key: Array(key.utf8), value: values[place], terms: terms)
       #expect(bundle[place].bytes == alone.bytes && bundle[place].partition == alone.partition)
     }
@@ -66,10 +65,10 @@ import Wire
     network.node.frameLimit = 4096
     submit(increments(keys(200)), 1, &network)
     network.core.submit(increment(once: "a"), 1, deadline: 5000, now: network.now)
-    submit(increments(keys(200), once: (7, 201)), 2, &network)
+    submit(increments(keys(200)), 2, &network)
     network.run()
     // Each takes 64 bytes.
-    #expect(network.node.requests == 7 && network.store.executed == 401)
+    #expect(network.node.requests == 8 && network.store.executed == 401)
     #expect(Set(numbers(network.bundles[tag(2)]).values) == ["2"])
   }
 
@@ -80,7 +79,7 @@ import Wire
     var count = 0
     for number in 1...20 {
       let size = Int.random(in: 1...40, using: &random)
-      submit(increments((0..<size).map { "k\($0 % 7)" }, once: (7, UInt64(count))), number, &network)
+      submit(increments((0..<size).map { "k\($0 % 7)" }), number, &network)
       count += size
       if Int.random(in: 0..<2, using: &random) == 0 { _ = network.step() }
       let isAnswering = Int.random(in: 0..<4, using: &random) > 0
@@ -101,11 +100,11 @@ import Wire
     var network = TestNetwork(["10.0.0.1:3100"])
     network.store.ring = testRing(1...3)
     for number in 1...3 {
-      submit(increments(keys(200), once: (7, UInt64(number) * 1000)), number, &network)
+      submit(increments(keys(200)), number, &network)
       network.run()
     }
     let passedOn = network.links.values.map(\.node.passedOn)
-    submit(increments(keys(200), once: (7, 9000)), 4, &network)
+    submit(increments(keys(200)), 4, &network)
     network.run()
     #expect(network.links.values.map(\.node.passedOn) == passedOn && network.links.count == 3)
     #expect(numbers(network.bundles[tag(4)]).values.allSatisfy { $0 == "4" })
@@ -121,7 +120,7 @@ import Wire
     network.exchange(isAnswering: false)
     network.isReachable = false
     network.now += 400
-    submit(increments(["late"], once: (7, 100)), 2, &network, time: 500)
+    submit(increments(["late"]), 2, &network, time: 500)
     network.breakConnection()
     network.run()
     let (first, second) = (failures(network.bundles[tag(1)]), failures(network.bundles[tag(2)]))
@@ -148,8 +147,8 @@ import Wire
   }
 
   /// Increments of keys of a kilobyte: far more than a connection has room for.
-  private func longIncrements(_ count: Int, once: UInt64 = 1) -> ClientOperations {
-    increments(keys(count).map { $0 + String(repeating: "-", count: 1000) }, once: (7, once))
+  private func longIncrements(_ count: Int) -> ClientOperations {
+    increments(keys(count).map { $0 + String(repeating: "-", count: 1000) })
   }
 
   @Test("operations wait for room in their bundle, and follow as soon as there is some")
@@ -197,7 +196,7 @@ import Wire
     network.store.ring = testRing(1...3)
     network.bandwidth = 100_000
     for number in 1...5 {
-      submit(longIncrements(600, once: UInt64(number) * 1000), number, &network)
+      submit(longIncrements(600), number, &network)
       for _ in 0..<Int.random(in: 1...4, using: &random) {
         _ = network.step()
         network.exchange()
@@ -232,7 +231,7 @@ import Wire
     _ = network.step()
     #expect(failures(network.bundles[tag(1)]) == Dictionary(uniqueKeysWithValues: (0..<5).map { ($0, .cancelled) }))
     network.exchange()
-    submit(increments(keys(5), once: (7, 10)), 2, &network)
+    submit(increments(keys(5)), 2, &network)
     network.run()
     #expect(network.store.executed == 10)
   }

@@ -44,6 +44,23 @@ import Wire
     #expect(network.events.contains(.foreignNode(address: "tunnel")) == (new == "dev"))
   }
 
+  @Test("a single connection to another cluster does not make a client move")
+  func strayNode() {
+    var network: TestNetwork = TestNetwork(["a"])
+    for tag in 1...5 as ClosedRange<UInt64> {
+      let isWritten: Bool = write(tag, &network)
+      network.breakConnection()
+      network.clusters["a"] = other
+      network.core.submit(nil, 100 + tag, deadline: network.now + 3000, now: network.now)
+      network.now += 1000
+      _ = network.step()
+      network.exchange()
+      network.clusters = [:]
+      #expect(isWritten)
+    }
+    #expect(!network.events.contains(.clusterReplaced(old: "\(TestNode.cluster)", new: "\(other)")))
+  }
+
   @Test("a client reports a new cluster at a configured address, or rejects it", arguments: [true, false])
   func configuredAddress(follows: Bool) {
     var network = TestNetwork(["a"])

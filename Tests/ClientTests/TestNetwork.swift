@@ -10,6 +10,8 @@ struct TestNetwork: ~Copyable {
     var node: TestNode
     /// Whether answers arrive.
     var isSilent = false
+    /// Whether it starts with an HTTP upgrade.
+    var awaitsUpgrade: Bool = false
   }
 
   var core: ClientCore
@@ -37,6 +39,12 @@ struct TestNetwork: ~Copyable {
   /// Addresses that are names, and the connections that wait until the test has looked them up.
   var names: Set<String> = []
   var lookups: [Int: String] = [:]
+  /// Addresses that lead to the nodes of the ring in turn.
+  var balancers: Set<String> = []
+  private var turn: Int = 0
+  /// The upgrade requests that were received, and the response to them.
+  var upgrades: [String] = []
+  var upgradeResponse: String = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: kvd\r\n\r\n"
 
   init(_ addresses: [String] = ["a", "b", "c"], token: [UInt8] = [], seed: UInt64 = 1) {
     core = ClientCore(addresses: addresses, sender: UniqueID(high: 5, low: 6), token: token, seed: seed)
@@ -101,9 +109,13 @@ struct TestNetwork: ~Copyable {
     guard isReachable, !unreachable.contains(address) else { return core.ended(number, "refused", now: now) }
     var node = TestNode()
     node.id = self.node(at: address)
+    if balancers.contains(address), let nodes: [RingPage.Node] = store.ring?.nodes {
+      turn += 1
+      node.id = nodes[turn % nodes.count].id
+    }
     node.cluster = clusters[address] ?? TestNode.cluster
     node.nameHash = clusterName.map(Greeting.hash(name:)) ?? 0
-    links[number] = Link(address: address, node: node)
+    links[number] = Link(address: address, node: node, awaitsUpgrade: address.hasPrefix("http"))
     core.connected(number)
   }
 
@@ -116,6 +128,12 @@ struct TestNetwork: ~Copyable {
         return sent.count
       }
       guard var link = links[number] else { continue }
+      if link.awaitsUpgrade {
+        upgrades.append(String(decoding: sent, as: UTF8.self))
+        links[number]!.awaitsUpgrade = false
+        for byte in upgradeResponse.utf8 { withUnsafeBytes(of: byte) { core.receive(number, $0, now: now) } }
+        continue
+      }
       var answers = link.node.receive(sent, &store)
       links[number] = link
       if damagesLength, !answers.isEmpty {
@@ -132,6 +150,17 @@ struct TestNetwork: ~Copyable {
     guard let number = number ?? link else { return }
     core.ended(number, "reset", now: now)
     links[number] = nil
+  }
+
+  /// Lets time pass. The client runs only when it has asked to, or has received something.
+  mutating func pass(_ milliseconds: UInt64) {
+    let end: UInt64 = now + milliseconds
+    while now < end {
+      _ = step()
+      exchange()
+      let due: UInt64 = step()
+      now = links.keys.contains { core.hasOutput($0) } ? now + 1 : max(now + 1, min(due, end))
+    }
   }
 
   /// Goes on until everything is answered, `limit` milliseconds at most.

@@ -26,6 +26,32 @@ struct TestStore {
   var waits: [UInt64] = []
   /// The message of `status`; nil for a generic one.
   var message: String?
+  /// The error code of `status`.
+  var code: ClientErrorCode?
+  /// The highest protocol version of nodes with a ring.
+  var version: UInt16 = Greeting.clientVersion
+  /// Nodes that cannot reach the others. They hold all operations but probes, and never learn of a new ring.
+  var cutOff: Set<NodeID> = []
+  /// The number of probes that were received.
+  var probes: Int = 0
+  /// The highest floor of each session.
+  private var floors: [[UInt8]: UInt64] = [:]
+
+  /// The number of results that no floor has freed.
+  var retained: Int { results.keys.count { !isAcknowledged($0) } }
+  /// The number of sessions.
+  var sessions: Int { floors.count }
+
+  /// Applies the floor of a session key. Returns false if the write was acknowledged before.
+  mutating func admit(_ key: [UInt8]) -> Bool {
+    guard key.starts(with: "kvd~".utf8) else { return true }
+    floors[Array(key[..<16])] = max(floors[Array(key[..<16])] ?? 0, key[24..<32].reduce(0) { $0 << 8 | UInt64($1) })
+    return !isAcknowledged(key)
+  }
+
+  private func isAcknowledged(_ key: [UInt8]) -> Bool {
+    floors[Array(key.prefix(16))].map { $0 > key[16..<24].reduce(0) { $0 << 8 | UInt64($1) } } ?? false
+  }
 
   /// The number of a key.
   func number(_ key: String) -> Int64 {
@@ -63,7 +89,8 @@ struct TestStore {
   }
 }
 
-/// One connection of a node that answers increments and gets: received bytes in, bytes to send out.
+/// One connection of a node that answers increments and gets: received bytes in, bytes to send out. The key `stuck`
+/// is never available.
 struct TestNode {
   static let cluster = UniqueID(high: 1, low: 2)
 
@@ -99,7 +126,9 @@ struct TestNode {
 
   /// The answer to whoever waits for another ring, if there is one.
   private mutating func tellRing(_ store: TestStore) -> [UInt8] {
-    guard let ring = store.ring, let asked = question, asked.known != ring.version else { return [] }
+    guard let ring = store.ring, let asked = question, asked.known != ring.version, !store.cutOff.contains(id) else {
+      return []
+    }
     question = nil
     return TestNode.frame(
       .reply, id: asked.id, count: 1, TestNode.result(asked.index, 200, .value, ring.bytes), outgoing)
@@ -118,7 +147,7 @@ struct TestNode {
 
   private mutating func answer(_ frame: FrameView, _ store: inout TestStore) -> [UInt8] {
     switch frame.kind {
-    case .hello: return welcome(try! Greeting(frame), hasRing: store.ring != nil)
+    case .hello: return welcome(try! Greeting(frame), version: store.ring == nil ? 1 : store.version)
     case .ping:
       precondition(frame.isIntact(incoming))
       return TestNode.frame(.pong, id: frame.id, count: 0, [], outgoing)
@@ -130,12 +159,12 @@ struct TestNode {
     }
   }
 
-  private mutating func welcome(_ hello: Greeting, hasRing: Bool) -> [UInt8] {
+  private mutating func welcome(_ hello: Greeting, version: UInt16) -> [UInt8] {
     var greeting = Greeting(
-      version: hasRing ? hello.version : 1, role: .peer, cluster: cluster, sender: id, receiver: hello.sender,
+      version: min(hello.version, version), role: .peer, cluster: cluster, sender: id, receiver: hello.sender,
       session: 7,
       frameLimit: UInt32(frameLimit), valueLimit: 1 << 26, keyLimit: 1 << 14)
-    if hasRing { greeting.nameHash = nameHash }
+    if version >= Greeting.nameVersion { greeting.nameHash = nameHash }
     (incoming, outgoing) = (greeting.incoming, greeting.outgoing)
     return [UInt8](unsafeUninitializedCapacity: Greeting.frameCount) { buffer, count in
       greeting.write(.welcome, to: buffer.baseAddress!)
@@ -154,6 +183,7 @@ struct TestNode {
         question = (frame.id, index, operation.range!.from)
         continue
       }
+      guard operation.operation == .list || !store.cutOff.contains(id) else { continue }
       count += 1
       payload += execute(operation, index, isLong: frame.isLong, &store)
     }
@@ -164,11 +194,21 @@ struct TestNode {
     _ operation: OperationView, _ index: Int, isLong: Bool, _ store: inout TestStore
   ) -> [UInt8] {
     let (key, partition) = (Array(operation.record.key), PartitionID(hash: operation.record.hash))
+    if operation.operation == .list {
+      store.probes += 1
+      var result: [UInt8] = TestNode.result(index, 200, .value, [])
+      result[11] = store.cutOff.contains(id) ? 2 : 0
+      return result
+    }
     if let concern = operation.concern { store.timeouts.append(concern.timeout) }
     if operation.operation == .put, let range = operation.range { store.waits.append(range.from) }
     if let status = status ?? store.status {
-      return TestNode.result(index, status, .sentence, Array((store.message ?? "The node says \(status).").utf8))
+      let code: Revision = Revision(
+        partition: PartitionID(0), epoch: Epoch(store.code?.rawValue ?? 0), offset: Offset(0))
+      return TestNode.result(index, status, .sentence, Array((store.message ?? "The node says \(status).").utf8), code)
     }
+    guard store.admit(Array(operation.idempotencyKey)) else { return TestNode.result(index, 422, .sentence, []) }
+    if key == Array("stuck".utf8) { return TestNode.result(index, 503, .sentence, []) }
     if !store.isOwner(id, of: partition) { passedOn += 1 }
     var entry: TestStore.Entry?
     switch operation.operation {
@@ -222,6 +262,13 @@ func increment(_ key: String = "n", once: String = "") -> ClientOperation {
   var terms = ClientTerms()
   terms.idempotencyKey = Array(once.utf8)
   return try! ClientOperation(.increment, map: [], key: Array(key.utf8), terms: terms)
+}
+
+/// An increment of `key` with a session key.
+func sessionIncrement(_ key: String = "n") -> ClientOperation {
+  var terms: ClientTerms = ClientTerms()
+  terms.once = .session
+  return try! ClientOperation(.increment, map: [], key: key, terms: terms)
 }
 
 /// Nodes at 10.0.0.1 and so on, each the owner of every so many'th partition.

@@ -4,14 +4,15 @@ import Wire
 
 /// Waiting puts that the node rejects.
 @Suite struct WaitingWriteTests {
-  private func put(status: Int, message: String? = nil) throws -> (
+  private func put(status: Int, message: String? = nil, code: ClientErrorCode? = nil, version: UInt16 = 5) throws -> (
     waits: [UInt64], result: Result<ClientAnswer, ClientFailure>?
   ) {
     var network: TestNetwork = TestNetwork(["10.0.0.1:3100"])
     network.store.ring = testRing(1...1)
     (network.store.status, network.store.message) = (status, message)
+    (network.store.code, network.store.version) = (code, version)
     var terms: ClientTerms = ClientTerms()
-    (terms.once, terms.revision, terms.timeToLive) = ((1, 1), FrameRevision.absent, 1000)
+    (terms.once, terms.revision, terms.timeToLive) = (.ordinary(1, 1), FrameRevision.absent, 1000)
     (terms.concern, terms.range) = (FrameConcern(timeout: 7), FrameRange(from: 2000))
     let operation: ClientOperation = try ClientOperation(.put, map: [], key: "k", terms: terms)
     #expect(operation.isPatient)
@@ -30,10 +31,18 @@ import Wire
 
   @Test("a cluster without the feature is not asked again")
   func unsupported() throws {
-    let message: String = "Not applied: this feature requires version 0.5.0 or later on all nodes."
-    let (waits, result) = try put(status: 503, message: message)
+    let (waits, result) = try put(status: 503, message: "No.", code: .upgradeRequired)
     #expect(waits.count == 1)
-    #expect(result == .failure(.refused(status: 503, message)))
+    #expect(result == .failure(.refused(status: 503, "No. [upgrade-required]")))
+  }
+
+  @Test("a message is interpreted only if the node sends no codes", arguments: [4, 5] as [UInt16])
+  func lapsed(version: UInt16) throws {
+    let message: String = "An earlier attempt applied this write."
+    let result: Result<ClientAnswer, ClientFailure>? = try put(status: 412, message: message, version: version).result
+    if version == 4 { return #expect(result == .failure(.unknown(message + " [lapsed]"))) }
+    #expect(try result?.get().status == 412)
+    #expect(try put(status: 412, message: "No.", code: .lapsed).result == .failure(.unknown("No. [lapsed]")))
   }
 
   @Test("a handler's status is not retried", arguments: [429, 503, 504])

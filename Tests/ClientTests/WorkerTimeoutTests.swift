@@ -12,7 +12,7 @@ import Wire
     network.store.status = 503
     var terms = ClientTerms()
     terms.pointer = Array("type".utf8)
-    terms.once = (1, 1)
+    terms.once = .ordinary(1, 1)
     terms.concern = FrameConcern(timeout: 2000)
     terms.range = range
     let start = network.now
