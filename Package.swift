@@ -171,6 +171,8 @@ let rest: [Target] = [
   .executableTarget(
     name: "client-checks", dependencies: ["KVClient", .product(name: "Logging", package: "swift-log")],
     path: "Tests/ClientChecks", swiftSettings: settings),
+  .executableTarget(
+    name: "scenario-driver", dependencies: ["KVClient", "TLS"], path: "Tests/ScenarioDriver", swiftSettings: settings),
   .testTarget(name: "TidyTests", swiftSettings: settings),
 ]
 

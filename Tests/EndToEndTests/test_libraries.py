@@ -1,4 +1,4 @@
-"""The same scenarios for the Python and Node.js libraries, against three real nodes."""
+"""The same scenarios for the Python, Node.js and Swift libraries, against three real nodes."""
 
 import contextlib
 import json
@@ -338,24 +338,29 @@ def test_errors_tell_not_applied_from_unknown(library):
             assert failure(kv.increment, map="m", key="k", by="1")[0] == "unavailable"
 
 
+def port_of(library, node):
+    return node.peer_address if library in ("node", "swift") else node.address
+
+
 @contextlib.contextmanager
 def behind_proxy(library, node):
     """Yields a proxy to the port that the library uses, and a driver that only knows this proxy."""
-    with Proxy(node, node.peer_address if library == "node" else node.address) as proxy:
+    with Proxy(node, port_of(library, node)) as proxy:
         with Driver(library, http=[proxy.address], peer=[proxy.address]) as kv:
             kv.get(map="m", key="k")
             yield proxy, kv
 
 
 @each_library
-def test_a_write_that_expired_before_its_retry_is_not_reported_as_refused(library, trio, space):
+def test_a_write_that_expired_before_its_retry_is_not_reported_as_refused(library, space):
     def lose_response(data):
         if not any(b"brief" in chunk for chunk in proxy.requests):
             return data
         proxy.restore()
         lasts(0.6)
 
-    with behind_proxy(library, trio.nodes[0]) as (proxy, kv):
+    # In a larger cluster, the write could bypass the proxy on its way to the key's owner.
+    with running() as node, behind_proxy(library, node) as (proxy, kv):
         proxy.on_response = lose_response
         assert failure(kv.set, map=space, key="brief", value="1", if_="absent", ttl=1)[0] == "unknown"
         # A lock is acquired anew.
@@ -374,7 +379,7 @@ def test_one_stray_node_behind_a_load_balancer_does_not_take_over(library):
     options = "--cluster", own_cluster(), "--discovery", "off"
     with running(*options) as node, running(*options) as stray, behind_proxy(library, node) as (proxy, kv):
         kv.set(map="m", key="k", value="1")
-        target, proxy.target = proxy.target, stray.peer_address if library == "node" else stray.address
+        target, proxy.target = proxy.target, port_of(library, stray)
         proxy.on_response = restore_target
         proxy.disconnect()
         assert kv.get(map="m", key="k") == "1"

@@ -13,20 +13,27 @@ from concurrent.futures import ThreadPoolExecutor
 
 from cluster import Cluster
 from node import ROOT, Node, free_port, own_cluster
+from programs import build
 
 NODE_LIBRARY = ROOT / "Clients/node"
 PYTHON_LIBRARY = ROOT / "Clients/python"
-# The words of the command before and after the options.
-DRIVERS = {
-    "node": (["node", NODE_LIBRARY / "drivers/scenario.js"], []),
-    "python": ([sys.executable, PYTHON_LIBRARY / "drivers/scenario.py"], ["blocking"]),
-    "asyncio": ([sys.executable, PYTHON_LIBRARY / "drivers/scenario.py"], ["asyncio"]),
-}
+DRIVERS = ("node", "python", "asyncio", "swift")
 
 
 @functools.cache
 def build_node_library():
     subprocess.run([ROOT / ".ci/node", "build"], check=True)
+
+
+@functools.cache
+def command(name):
+    """The words of a driver's command before and after the options. Builds the driver if necessary."""
+    if name == "swift":
+        return [build(["scenario-driver"]) / "scenario-driver"], []
+    if name == "node":
+        build_node_library()
+        return ["node", NODE_LIBRARY / "drivers/scenario.js"], []
+    return [sys.executable, PYTHON_LIBRARY / "drivers/scenario.py"], [{"python": "blocking", "asyncio": "asyncio"}[name]]
 
 
 def address(pair):
@@ -39,17 +46,17 @@ class Failure(Exception):
     def __init__(self, line):
         super().__init__(line)
         self.kind = (line["error"], line.get("status"))
+        self.code = line.get("code")
 
 
 class Driver:
     """A program with one client. `driver.get(map="m", key="k")` returns the result of that request."""
 
     def __init__(self, name, nodes=(), host=None, **options):
-        build_node_library()
         self.name = name
         options = {"http": [address(node.address) for node in nodes],
                    "peer": [address(node.peer_address) for node in nodes], **options}
-        before, after = DRIVERS[name]
+        before, after = command(name)
         self.process = (host.popen if host else subprocess.Popen)(
             [*map(str, before), json.dumps(options), *after], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
             env={**os.environ, "PYTHONPATH": str(PYTHON_LIBRARY / "src")})

@@ -8,12 +8,12 @@ from pathlib import Path
 from node import ROOT, until
 
 
-def build():
+def build(names=("client-checks", "visits", "counts")):
     """The folder of the programs. `make test` has built them, and says so: a build takes the time of a test, and would
     replace programs that other tests are running."""
     if folder := os.environ.get("TEST_PROGRAMS"):
         return Path(folder)
-    for name in ("client-checks", "visits", "counts"):
+    for name in names:
         subprocess.run([os.environ.get("SWIFT", "swift"), "build", "--product", name], cwd=ROOT, check=True,
                        stdout=subprocess.DEVNULL, timeout=600)
     return ROOT / ".build/debug"
