@@ -82,7 +82,7 @@ public struct KVChanges<Value: Codable & Sendable>: AsyncSequence, Sendable {
   /// Begins to read.
   public func makeAsyncIterator() -> Iterator {
     let watch = ClientWatch(map: map, prefix: Array(prefix.utf8), offsets: cursor?.places)
-    return Iterator(reader: ChangeReader(client, watch, cursor), decoder: decoder)
+    return Iterator(reader: ChangeReader(client, watch, cursor, resumes: true), decoder: decoder)
   }
 
   /// Reads one change after the other. What isn't asked for stays at the nodes: at most one answer of each is kept.
@@ -111,6 +111,7 @@ final class ChangeReader {
   private let client: KVClient
   private var watch: ClientWatch
   private let start: KVCursor?
+  private let resumes: Bool
   private var cluster: UniqueID?
   private let answers = Answers()
   private var questions: [Task<Void, Never>] = []
@@ -122,7 +123,9 @@ final class ChangeReader {
   /// Whether sources are yet to tell what existed in the beginning, and none was missed so far.
   private var isListing = true
 
-  init(_ client: KVClient, _ watch: ClientWatch, _ start: KVCursor?) {
+  /// - Parameter resumes: whether it waits out an outage, instead of throwing after the client's timeout.
+  init(_ client: KVClient, _ watch: ClientWatch, _ start: KVCursor?, resumes: Bool = false) {
+    self.resumes = resumes
     self.client = client
     self.watch = watch
     self.start = start
@@ -189,8 +192,10 @@ final class ChangeReader {
   }
 
   private func ask(_ source: Int, _ operation: ClientOperation) {
-    let question = Task { [client, answers] in
-      answers.add(source, await client.patientCall(operation, wait: .milliseconds(Int(ClientWatch.patience))))
+    let question = Task { [client, answers, resumes] in
+      let wait: Duration = .milliseconds(Int(ClientWatch.patience))
+      answers.add(
+        source, await resumes ? client.resumingCall(operation, wait: wait) : client.patientCall(operation, wait: wait))
     }
     while questions.count <= source { questions.append(question) }
     questions[source] = question

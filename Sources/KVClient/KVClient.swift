@@ -186,6 +186,14 @@ public final class KVClient: Sendable {
     await driver.call(operation, timeout: UInt64(max(0, wait.milliseconds)) + timeout)
   }
 
+  /// The same, repeated while no node is available, until the client is closed or the task is cancelled.
+  func resumingCall(_ operation: ClientOperation, wait: Duration) async -> Result<ClientAnswer, ClientFailure> {
+    while true {
+      let result: Result<ClientAnswer, ClientFailure> = await patientCall(operation, wait: wait)
+      guard case .failure(.unavailable) = result, !eventList.isOver else { return result }
+    }
+  }
+
   /// Sends a request for a worker, which has its own timeout.
   func send(_ operation: ClientOperation, timeout: Duration) async -> Result<ClientAnswer, ClientFailure> {
     await driver.call(operation, timeout: Self.limit(forRequest: timeout))

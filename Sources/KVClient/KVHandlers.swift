@@ -169,9 +169,7 @@ struct Worker<Value: Codable & Sendable>: Sendable {
     }
     while true {
       try Task.checkCancellation()
-      let result = await map.client.patientCall(question, wait: .milliseconds(Int(ClientJob.patience)))
-      // While no node answers, the client looks for one; but not once it is closed.
-      if case .failure(.unavailable) = result, !map.client.eventList.isOver { continue }
+      let result = await map.client.resumingCall(question, wait: .milliseconds(Int(ClientJob.patience)))
       guard let job = ClientJob(try map.client.check(result)) else { continue }
       let answer = await answer(job)
       // Others do the job again if nobody hears of this answer. A task that is cancelled could send nothing.

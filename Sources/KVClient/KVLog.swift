@@ -87,13 +87,7 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
     private var end: UInt64?
     private var isLastPage: Bool = false
     /// The page's messages, the next one at the end.
-    private var page: [Record] = []
-
-    private struct Record {
-      let position: UInt64
-      let epoch: Epoch
-      let bytes: [UInt8]
-    }
+    private var page: [LogRecord] = []
 
     init(log: KVLog<Message>, next: UInt64, tail: UInt64?, follows: Bool) {
       (self.log, self.tail, self.follows) = (log, tail, follows)
@@ -104,7 +98,7 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
     public mutating func next() async throws -> KVMessage<Message>? {
       while page.isEmpty, !isLastPage { try await advance() }
       guard let record = page.popLast() else { return nil }
-      let followsGap = position.pass(record.position, record.epoch)
+      let followsGap = position.pass(record)
       let decoder = ValueDecoder(coder: log.client.coder, name: log.name, isLog: true)
       return KVMessage(
         position: Int(truncatingIfNeeded: record.position),
@@ -121,11 +115,9 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
       // The first read doesn't wait: it fixes what "now" is, and which log the position is of.
       let wait = position.hasPage && follows ? ClientWatch.patience : 0
       let (head, cluster, records) = try await read(FrameRange(from: position.next, count: 1000, bytes: 64 << 10), wait)
-      // A partition that was lost begins with another epoch. So does one after a failover, but with the same messages.
-      if let last = position.last, let first = records.first, first.epoch != last.epoch {
-        let again = try await read(FrameRange(from: last.position, count: 1, bytes: 1), 0).records.first
-        if again?.position == last.position, again?.epoch != last.epoch { position.restart() }
-        guard position.last != nil else { return }
+      if let last: LogRecord = position.last, position.mustCompare(records.first, from: cluster) {
+        let again: LogRecord? = try await read(FrameRange(from: last.position, count: 1, bytes: 1), 0).records.first
+        guard position.compare(again, from: cluster) else { return }
       }
       guard position.accept(head, from: cluster) else { return }
       page = records.reversed()
@@ -137,7 +129,7 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
 
     private func read(
       _ range: FrameRange, _ wait: UInt32
-    ) async throws -> (head: MessagePage, cluster: UniqueID, records: [Record]) {
+    ) async throws -> (head: MessagePage, cluster: UniqueID, records: [LogRecord]) {
       var terms = ClientTerms()
       terms.range = range
       // The owner is asked, which knows what a majority has.
@@ -149,18 +141,20 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
         throw error.error
       }
       let patience = Duration.milliseconds(Int(ClientWatch.patience))
-      let answer = try log.client.check(await log.client.patientCall(operation, wait: patience))
+      let answer = try log.client.check(
+        await follows
+          ? log.client.resumingCall(operation, wait: patience) : log.client.patientCall(operation, wait: patience))
       return try answer.bytes.withUnsafeBytes { bytes in
         guard let head = MessagePage(bytes) else {
           throw KVError.refused(status: answer.status, reason: answer.sentence)
         }
-        var records: [Record] = []
+        var records: [LogRecord] = []
         var rest = bytes.dropFirst(MessagePage.headCount)
         for _ in 0..<head.count {
           guard let record = try? RecordView(checking: UnsafeRawBufferPointer(rebasing: rest)), record.keyCount == 8
           else { break }
           let position = UInt64(littleEndian: record.key.loadUnaligned(as: UInt64.self)) &- head.base
-          records.append(Record(position: position, epoch: record.epoch, bytes: [UInt8](record.value)))
+          records.append(LogRecord(position: position, epoch: record.epoch, bytes: [UInt8](record.value)))
           rest = rest.dropFirst(record.room)
         }
         return (head, answer.cluster, records)
