@@ -11,8 +11,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 import pytest
 
 from certificates import Authority
-from drivers import DRIVERS, Driver, Failure, LocalCluster
-from node import Node, free_port, lasts, own_cluster, until
+from drivers import DRIVERS, Driver, Failure, LocalCluster, failure, port_of, running
+from node import free_port, lasts, own_cluster, until
 from python_client import Proxy
 
 HOSTS = 4
@@ -29,21 +29,6 @@ def trio():
 def kv(request, trio):
     with Driver(request.param, list(trio)) as driver:
         yield driver
-
-
-@contextlib.contextmanager
-def running(*arguments, **options):
-    node = Node("--cores", "1", *arguments, **options)
-    try:
-        yield node
-    finally:
-        node.stop()
-
-
-def failure(call, **fields):
-    with pytest.raises(Failure) as caught:
-        call(**fields)
-    return caught.value.kind
 
 
 def fence(revision):
@@ -336,10 +321,6 @@ def test_errors_tell_not_applied_from_unknown(library):
         nowhere = [f"127.0.0.1:{closed.getsockname()[1]}"]
         with Driver(library, http=nowhere, peer=nowhere, timeout=200) as kv:
             assert failure(kv.increment, map="m", key="k", by="1")[0] == "unavailable"
-
-
-def port_of(library, node):
-    return node.peer_address if library in ("node", "swift") else node.address
 
 
 @contextlib.contextmanager

@@ -1,15 +1,19 @@
 """The scenario drivers of the client libraries (see Clients/README.md), and a cluster for them on loopback."""
 
+import contextlib
 import functools
 import itertools
 import json
 import os
 import queue
+import signal
 import subprocess
 import sys
 import threading
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
+
+import pytest
 
 from cluster import Cluster
 from node import ROOT, Node, free_port, own_cluster
@@ -60,6 +64,7 @@ class Driver:
         self.process = (host.popen if host else subprocess.Popen)(
             [*map(str, before), json.dumps(options), *after], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
             env={**os.environ, "PYTHONPATH": str(PYTHON_LIBRARY / "src")})
+        self._exit_code = 0
         self._ids = itertools.count(1)
         self._lines = defaultdict(queue.SimpleQueue)
         self._lock = threading.Lock()
@@ -83,13 +88,17 @@ class Driver:
     def __getattr__(self, op):
         return lambda **fields: self.start(op, **fields).next()
 
+    def kill(self):
+        self._exit_code = -signal.SIGKILL
+        self.process.kill()
+
     def __enter__(self):
         return self
 
     def __exit__(self, failure, *_):
         try:
             self.process.stdin.close()
-            assert failure or self.process.wait(30) == 0
+            assert failure or self.process.wait(30) == self._exit_code
         finally:
             self.process.kill()
             self.process.wait()
@@ -113,6 +122,25 @@ class Pending:
         if "error" in line:
             raise Failure(line)
         return line["event"] if "event" in line else line["result"]
+
+
+@contextlib.contextmanager
+def running(*arguments, **options):
+    node = Node("--cores", "1", *arguments, **options)
+    try:
+        yield node
+    finally:
+        node.stop()
+
+
+def failure(call, **fields):
+    with pytest.raises(Failure) as caught:
+        call(**fields)
+    return caught.value.kind
+
+
+def port_of(library, node):
+    return node.peer_address if library in ("node", "swift") else node.address
 
 
 class LocalCluster(Cluster):

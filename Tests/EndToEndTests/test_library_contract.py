@@ -1,0 +1,470 @@
+"""The contract of docs/libraries.md. Each scenario runs all libraries side by side, as subtests."""
+
+import contextlib
+import functools
+import os
+import signal
+import socket
+import struct
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from certificates import Authority
+from drivers import DRIVERS, Driver, Failure, LocalCluster, address, command, failure, port_of, running
+from node import free_port, lasts, until
+from python_client import Proxy
+from timing import within
+
+HOSTS = 4
+# Seconds after which a call has left a failed node, or a replica without replies is stale.
+LEAVE_TIME = STALE_TIME = 4
+
+
+@pytest.fixture(scope="module")
+def trio():
+    with LocalCluster() as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def each(subtests):
+    """Calls a function with each library's name, all at once. A failure of one library does not hide the others."""
+    def run(scenario):
+        for library in DRIVERS:
+            command(library)
+        with ThreadPoolExecutor(len(DRIVERS)) as pool:
+            results = {library: pool.submit(scenario, library) for library in DRIVERS}
+        for library, result in results.items():
+            with subtests.test(library=library):
+                result.result()
+
+    return run
+
+
+class Tunnel(Proxy):
+    """A proxy to the port that a library uses."""
+
+    def __init__(self, library, node):
+        self.is_silent = False
+        super().__init__(node, port_of(library, node))
+
+    def silence(self):
+        """The node sees its connections end. Clients keep theirs, and can open more, but never get another byte."""
+        self.is_silent = True
+        self.on_request = self.on_response = lambda data: b""
+        self.disconnect()
+
+    def restore(self):
+        self.is_silent = False
+        super().restore()
+
+    def lose_response_to(self, marker, delay=0):
+        """Disconnects instead of passing on the response to the next request that contains `marker`."""
+        def on_request(data):
+            if marker in data:
+                self.on_request, self.on_response = lambda data: data, lambda _: self.restore() or lasts(delay)
+            return data
+
+        self.on_request = on_request
+
+    def _shut(self, *sockets):
+        for connection in sockets:
+            with contextlib.suppress(OSError):
+                if not self.is_silent:
+                    super()._shut(connection)
+                elif connection.getpeername() == self.target:
+                    # A reset, since a node still gives jobs to a connection that is only half closed.
+                    connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                    connection.shutdown(socket.SHUT_RD)
+                    connection.close()
+
+    def __exit__(self, *details):
+        self.is_silent = False
+        super().__exit__(*details)
+
+
+def behind(library, *tunnels, **options):
+    addresses = [tunnel.address for tunnel in tunnels]
+    return Driver(library, http=addresses, peer=addresses, **options)
+
+
+def succeeds(call, **fields):
+    try:
+        call(**fields)
+    except Failure:
+        return False
+    return True
+
+
+def remote_ports(driver):
+    """The port at the other end of each established connection of a driver."""
+    links = set()
+    for descriptor in Path(f"/proc/{driver.process.pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            links.add(os.readlink(descriptor))
+    rows = map(str.split, Path("/proc/net/tcp").read_text().splitlines()[1:])
+    return [int(row[2].split(":")[1], 16) for row in rows if row[3] == "01" and f"socket:[{row[9]}]" in links]
+
+
+# Retries
+
+
+def test_results_take_memory_only_while_writes_are_in_flight(each, trio):
+    @each
+    def _(library):
+        values = dict.fromkeys(map(str, range(1000)), "v")
+        with running(memory="128MiB") as node, Driver(library, [node]) as kv:
+            used = functools.partial(trio.metric, node, "kvd_memory_bytes", kind="retry_results")
+            kv.set_many(map="m", values=values)
+            before = used()
+            # A write that waits must not keep the later ones from being acknowledged.
+            kv.lock(map="m", key="door", ttl=60_000)
+            waiting = kv.start("lock", map="m", key="door", ttl=60_000)
+            for _ in range(20):
+                kv.set_many(map="m", values=values)
+            # With ordinary idempotency keys, that would be 2 MB.
+            assert used() - before < 400_000 and not waiting.has_line
+
+
+@pytest.mark.parametrize("idempotent", [True, False])
+def test_a_write_whose_response_is_lost_is_retried_unless_the_client_has_opted_out(each, idempotent):
+    @each
+    def _(library):
+        with running() as node, Tunnel(library, node) as tunnel, behind(library, tunnel, idempotent=idempotent) as kv:
+            assert kv.increment(map="m", key="counter", by="1") == "1"
+            tunnel.lose_response_to(b"counter")
+            if idempotent:
+                assert kv.increment(map="m", key="counter", by="1") == "2"
+            else:
+                assert failure(kv.increment, map="m", key="counter", by="1")[0] == "unknown"
+            tunnel.lose_response_to(b"counter")
+            assert kv.get(map="m", key="counter") == "2"
+
+
+def test_errors_have_the_code_of_the_node(each):
+    def code(call, **fields):
+        with pytest.raises(Failure) as caught:
+            call(**fields)
+        return caught.value.kind[0], caught.value.code
+
+    @each
+    def _(library):
+        with running() as node, Tunnel(library, node) as tunnel, behind(library, tunnel) as kv:
+            kv.set(map="m", key="k", value="text")
+            assert code(kv.set, map="m", key="k", value="v", if_="absent") == ("refused", "condition-failed")
+            assert code(kv.increment, map="m", key="k", by="1") == ("refused", "conflict")
+            tunnel.lose_response_to(b"brief", delay=0.1)
+            assert code(kv.set, map="m", key="brief", value="v", if_="absent", ttl=1) == ("unknown", "lapsed")
+
+
+# Failed nodes
+
+
+class Waiters:
+    """A client for each kind of call, so that none of them helps another to notice a failure."""
+
+    def __init__(self, stack, name, connect, other):
+        self.name, self.other = name, other
+        self.brief = stack.enter_context(connect(timeout=50))
+        follower, watcher, worker, waiter = (stack.enter_context(connect()) for _ in range(4))
+        other.lock(map=f"{name}-locks", key="door", ttl=60_000)
+        waiter.get(map=name, key="k")
+        self.lock = waiter.start("lock", map=f"{name}-locks", key="door", ttl=60_000)
+        self.messages, self.changes = follower.start("follow", log=name, from_=1), watcher.start("watch", map=name)
+        worker.start("handle", map=f"{name}-jobs", type="add")
+        until(self.write_briefly, "a call with a short timeout succeeds", 30)
+        for check in self.follow, self.watch, self.work:
+            check("1")
+
+    def write_briefly(self):
+        return succeeds(self.brief.set, map=f"{self.name}-brief", key="k", value="v")
+
+    def call_each_second(self, _):
+        until(self.write_briefly, "a call with a short timeout succeeds", 30, every=1)
+
+    def follow(self, value):
+        self.other.append(log=self.name, value=value)
+        assert self.messages.next()["value"] == value
+
+    def watch(self, value):
+        self.other.set(map=self.name, key="k", value=value)
+        until(lambda: self.changes.next()["value"] == value, "the change arrives", 40)
+
+    def work(self, value):
+        assert self.other.send(map=f"{self.name}-jobs", key="k", type="add", value="1") == value
+
+    def acquire(self, _):
+        self.other.unlock(map=f"{self.name}-locks", key="door")
+        self.lock.next()
+
+    def slowest(self):
+        """Waits until each kind of call works again. Returns the seconds and the name of the last one."""
+        def measure(check):
+            check("2")
+            return time.monotonic() - start, check.__name__
+
+        start, checks = time.monotonic(), [self.call_each_second, self.follow, self.watch, self.work, self.acquire]
+        with ThreadPoolExecutor(len(checks)) as pool:
+            return max(pool.map(measure, checks))
+
+
+def test_every_kind_of_call_leaves_a_silent_node(each):
+    @each
+    def _(library):
+        with contextlib.ExitStack() as stack:
+            node = stack.enter_context(running())
+            first, second = (stack.enter_context(Tunnel(library, node)) for _ in range(2))
+            second.block()
+            other = stack.enter_context(Driver("swift", [node]))
+            waiters = Waiters(stack, "m", functools.partial(behind, library, first, second), other)
+            second.restore()
+            first.silence()
+            seconds, kind = waiters.slowest()
+            # The next call may come a second after the client has left.
+            assert within(seconds, LEAVE_TIME + 1.2), kind
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(240)
+def test_every_kind_of_call_leaves_a_node_that_is_cut_off(each, network, cluster):
+    *hosts, client = network.hosts
+    nodes = cluster.start(hosts, "--expect", "3")
+    cluster.until_one(nodes)
+    cluster.until_in_step(nodes)
+    victim = next(node for node in nodes if node is not cluster.goose(nodes))
+    majority = [node for node in nodes if node is not victim]
+
+    def cut():
+        for node in majority:
+            network.cut(victim.host, node.host)
+
+    barrier = threading.Barrier(len(DRIVERS), cut, timeout=90)
+
+    @each
+    def _(library):
+        with contextlib.ExitStack() as stack:
+            other = stack.enter_context(Driver("swift", majority, client))
+            waiters = Waiters(stack, library, functools.partial(Driver, library, [victim], client), other)
+            barrier.wait()
+            seconds, kind = waiters.slowest()
+            # The victim's partitions also need a new owner.
+            assert within(seconds, LEAVE_TIME + 3), kind
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(400)
+def test_clients_use_all_nodes_again_after_a_rolling_restart(each):
+    keys = list(map(str, range(30)))
+    with LocalCluster() as cluster, contextlib.ExitStack() as stack:
+        # A client may choose one node at random. So many all miss a given node less than once in 1,000 runs.
+        clients = {library: [stack.enter_context(Driver(library, list(cluster))) for _ in range(18)]
+                   for library in DRIVERS}
+
+        def used_ports(library):
+            for kv in clients[library]:
+                kv.set(map="m", key="k", value="v")
+                kv.get_many(map="m", keys=keys)
+            return {port for kv in clients[library] for port in remote_ports(kv)}
+
+        for index in range(3):
+            for library in DRIVERS:
+                used_ports(library)
+            cluster.nodes[index].stop()
+            for library in DRIVERS:
+                used_ports(library)
+            cluster.launch(index)
+            cluster.settle()
+
+        @each
+        def _(library):
+            ports = {port_of(library, node)[1] for node in cluster}
+            until(lambda: used_ports(library) >= ports, "all nodes are used", 30, every=0.5)
+
+
+@pytest.mark.extended
+def test_a_client_returns_to_its_load_balancer(each, trio, space):
+    @each
+    def _(library):
+        def is_through_balancer():
+            tunnel.requests.clear()
+            # A client that routes keys to their owners sends only some of them there.
+            for key in range(30):
+                kv.set(map=space, key=f"routed-{key}", value="v")
+            return any(b"routed-" in data for data in tunnel.requests)
+
+        with Tunnel(library, trio.nodes[0]) as tunnel, behind(library, tunnel) as kv:
+            assert is_through_balancer()
+            tunnel.block()
+            for _ in range(10):
+                kv.get(map=space, key="k")
+                lasts(0.1)
+            tunnel.restore()
+            until(is_through_balancer, "the client returns", 30, every=0.2)
+
+
+@pytest.mark.extended
+def test_streams_resume_after_an_outage_that_outlasts_the_timeout(each):
+    @each
+    def _(library):
+        with running() as node, Tunnel(library, node) as tunnel, behind(library, tunnel, timeout=1000) as kv, \
+                Driver(library, [node]) as other:
+            messages, changes = kv.start("follow", log="l", from_=1), kv.start("watch", map="m")
+            for value in "12":
+                other.append(log="l", value=value)
+                other.set(map="m", key="k", value=value)
+                tunnel.restore()
+                assert messages.next()["value"] == changes.next()["value"] == value
+                tunnel.block()
+                lasts(7 if value == "1" else 0)
+
+
+# Replicas and locks
+
+
+def test_a_paused_client_claims_neither_a_current_replica_nor_its_lock(each):
+    @each
+    def _(library):
+        with running() as node, Tunnel(library, node) as tunnel, behind(library, tunnel) as kv, \
+                Driver(library, [node]) as other:
+            other.set(map="m", key="k", value="old")
+            assert kv.replica(map="m") == other.replica(map="m") == {"k": "old"}
+            kv.lock(map="locks", key="door", ttl=3000)
+            assert kv.is_held(map="locks", key="door")
+            until(lambda: not kv.is_stale(map="m"), "the replica is current")
+            kv.process.send_signal(signal.SIGSTOP)
+            end = time.monotonic() + STALE_TIME + 0.2
+            # As behind a NAT that forgets idle connections.
+            tunnel.silence()
+            other.set(map="m", key="k", value="new")
+            other.lock(map="locks", key="door", ttl=60_000)
+            lasts(max(0, end - time.monotonic()))
+            # These requests are the first thing that the client sees when it continues.
+            stale, held = kv.start("is_stale", map="m"), kv.start("is_held", map="locks", key="door")
+            kv.process.send_signal(signal.SIGCONT)
+            assert (stale.next(), held.next()) == (True, False)
+            tunnel.restore()
+            tunnel.disconnect()
+            until(lambda: not kv.is_stale(map="m"), "the replica is current again", 30)
+            assert kv.replica(map="m") == {"k": "new"} and not kv.is_held(map="locks", key="door")
+
+
+@pytest.mark.extended
+def test_only_a_lack_of_replies_makes_a_replica_stale_or_loses_a_lock(each):
+    @each
+    def _(library):
+        with running() as node, Driver(library, [node]) as kv:
+            kv.replica(map="m")
+            kv.lock(map="locks", key="door", ttl=3000)
+            for _ in range(10 * (STALE_TIME + 3)):
+                lasts(0.1)
+                assert not kv.is_stale(map="m") and kv.is_held(map="locks", key="door")
+            node.send_signal(signal.SIGSTOP)
+            try:
+                lasts(STALE_TIME + 0.2)
+                assert kv.is_stale(map="m") and not kv.is_held(map="locks", key="door")
+            finally:
+                node.send_signal(signal.SIGCONT)
+
+
+def test_the_lock_of_a_killed_holder_passes_on(each, trio, space):
+    @each
+    def _(library):
+        with Driver(library, list(trio)) as waiter, Driver(library, list(trio)) as holder:
+            holder.lock(map=space, key=library, ttl=1500)
+            waiting = waiter.start("lock", map=space, key=library, ttl=60_000)
+            holder.kill()
+            waiting.next()
+            assert waiter.is_held(map=space, key=library)
+
+
+# Ingress
+
+
+def use_everything(kv, name):
+    values = {key: key * 20_000 for key in ("../other/k", "a//b", ".", "%2F", "?x#")}
+    changes, messages = kv.start("watch", map=f"{name}-jobs"), kv.start("follow", log=name, from_=1)
+    kv.start("handle", map=f"{name}-jobs", type="add")
+    kv.set_many(map=name, values=values)
+    for key, value in values.items():
+        assert kv.get(map=name, key=key) == value
+        kv.set(map=name, key=key, value=key)
+    assert kv.get_many(map=name, keys=list(values)) == list(values)
+    assert sorted(kv.keys(map=name, prefix="")) == sorted(values)
+    assert kv.send(map=f"{name}-jobs", key="k", type="add", value="5") == changes.next()["value"] == "5"
+    assert kv.append(log=name, value="a") == messages.next()["position"] == 1
+    kv.lock(map=name, key="../door", ttl=10_000)
+    kv.unlock(map=name, key="../door")
+
+
+def test_a_url_of_the_http_port_is_enough(each, trio, space):
+    @each
+    def _(library):
+        with Driver(library, http=[f"http://{address(trio.nodes[0].address)}"], peer=[], ingress=True) as kv:
+            use_everything(kv, f"{space}-{library}")
+            assert not set(remote_ports(kv)) & {node.peer_address[1] for node in trio}
+
+
+@contextlib.contextmanager
+def nginx(folder, nodes, identity):
+    """Yields the port of an ingress that serves the nodes under /kv, with TLS if it has an identity."""
+    port = free_port()
+    paths = "".join(f"{name}_temp_path {folder};" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    servers = "".join(f"server {address(node.address)};" for node in nodes)
+    tls = f"ssl; ssl_certificate {identity.cert}; ssl_certificate_key {identity.key}" if identity else ""
+    (folder / "nginx.conf").write_text(f"""daemon off; master_process off; pid {folder}/pid; events {{}}
+        http {{ access_log off; client_max_body_size 0; {paths} upstream kvd {{ {servers} }}
+          server {{ listen 127.0.0.1:{port} {tls}; location /kv/ {{
+            proxy_pass http://kvd/; proxy_http_version 1.1;
+            proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $http_connection; }} }} }}""")
+
+    def is_listening():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    with subprocess.Popen(["nginx", "-e", "stderr", "-c", folder / "nginx.conf"]) as process:
+        try:
+            until(is_listening, "nginx listens")
+            yield port
+        finally:
+            process.kill()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_everything_works_through_nginx_under_a_prefix(each, trio, space, tmp_path, scheme):
+    authority = Authority(tmp_path)
+    identity, options = (authority.issue(), {"ca": str(authority.cert)}) if scheme == "https" else (None, {})
+    with nginx(tmp_path, trio, identity) as port:
+        @each
+        def _(library):
+            with Driver(library, http=[f"{scheme}://127.0.0.1:{port}/kv"], peer=[], ingress=True, **options) as kv:
+                use_everything(kv, f"{space}-{library}")
+                assert set(remote_ports(kv)) == {port}
+
+
+# What works over plain HTTP
+
+
+def test_a_batch_that_writes_a_key_twice_returns(each, trio, space):
+    @each
+    def _(library):
+        name = f"{space}-{library}"
+        with Driver(library, list(trio)) as kv:
+            kv.configure(map=name, mode="atomic")
+            kv.set(map=name, key="ann", value="10")
+            kv.transfer(map=name, from_="ann", to="ann", amount="7")
+            assert kv.get(map=name, key="ann") == "10"
+
+
+def test_connections_grow_neither_with_maps_nor_with_calls(each, trio, space):
+    @each
+    def _(library):
+        with Driver(library, list(trio)) as kv:
+            for pending in [kv.start("set", map=f"{space}-{n}", key=library, value="v") for n in range(250)]:
+                pending.next()
+            assert 0 < len(remote_ports(kv)) <= 128
