@@ -6,7 +6,6 @@ import os
 import signal
 import socket
 import struct
-import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -16,11 +15,11 @@ import pytest
 
 from certificates import Authority
 from drivers import DRIVERS, Driver, Failure, LocalCluster, address, command, failure, port_of, running
-from node import free_port, lasts, until
+from node import lasts, until
 from python_client import Proxy
 from timing import within
 
-HOSTS = 4
+HOSTS = 5
 # Seconds after which a call has left a failed node, or a replica without replies is stale.
 LEAVE_TIME = STALE_TIME = 4
 
@@ -232,7 +231,7 @@ def test_every_kind_of_call_leaves_a_silent_node(each):
 @pytest.mark.extended
 @pytest.mark.timeout(240)
 def test_every_kind_of_call_leaves_a_node_that_is_cut_off(each, network, cluster):
-    *hosts, client = network.hosts
+    *hosts, _, client = network.hosts
     nodes = cluster.start(hosts, "--expect", "3")
     cluster.until_one(nodes)
     cluster.until_in_step(nodes)
@@ -401,50 +400,60 @@ def use_everything(kv, name):
     kv.unlock(map=name, key="../door")
 
 
-def test_a_url_of_the_http_port_is_enough(each, trio, space):
-    @each
-    def _(library):
-        with Driver(library, http=[f"http://{address(trio.nodes[0].address)}"], peer=[], ingress=True) as kv:
-            use_everything(kv, f"{space}-{library}")
-            assert not set(remote_ports(kv)) & {node.peer_address[1] for node in trio}
+def test_a_url_of_the_http_port_is_enough(each):
+    # A node without others announces no address that a client could use instead.
+    with running() as node:
+        @each
+        def _(library):
+            with Driver(library, http=[f"http://{address(node.address)}"], peer=[], ingress=True) as kv:
+                use_everything(kv, library)
+                assert set(remote_ports(kv)) == {node.address[1]}
 
 
 @contextlib.contextmanager
-def nginx(folder, nodes, identity):
-    """Yields the port of an ingress that serves the nodes under /kv, with TLS if it has an identity."""
-    port = free_port()
+def nginx(host, folder, nodes, identity):
+    """An ingress that serves the nodes under /kv: on port 443 if it has a TLS identity, and otherwise on port 80."""
     paths = "".join(f"{name}_temp_path {folder};" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     servers = "".join(f"server {address(node.address)};" for node in nodes)
+    port = 443 if identity else 80
     tls = f"ssl; ssl_certificate {identity.cert}; ssl_certificate_key {identity.key}" if identity else ""
     (folder / "nginx.conf").write_text(f"""daemon off; master_process off; pid {folder}/pid; events {{}}
         http {{ access_log off; client_max_body_size 0; {paths} upstream kvd {{ {servers} }}
-          server {{ listen 127.0.0.1:{port} {tls}; location /kv/ {{
+          server {{ listen {port} {tls}; location /kv/ {{
             proxy_pass http://kvd/; proxy_http_version 1.1;
             proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $http_connection; }} }} }}""")
 
     def is_listening():
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", port)) == 0
+        with host.socket() as probe:
+            return probe.connect_ex((host.address, port)) == 0
 
-    with subprocess.Popen(["nginx", "-e", "stderr", "-c", folder / "nginx.conf"]) as process:
+    with host.popen(["nginx", "-e", "stderr", "-c", folder / "nginx.conf"]) as process:
         try:
             until(is_listening, "nginx listens")
-            yield port
+            yield
         finally:
             process.kill()
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("scheme", ["http", "https"])
-def test_everything_works_through_nginx_under_a_prefix(each, trio, space, tmp_path, scheme):
-    authority = Authority(tmp_path)
-    identity, options = (authority.issue(), {"ca": str(authority.cert)}) if scheme == "https" else (None, {})
-    with nginx(tmp_path, trio, identity) as port:
+def test_everything_works_through_nginx_under_a_prefix(each, network, cluster, tmp_path, scheme):
+    *hosts, front, client = network.hosts
+    nodes = cluster.start(hosts, "--expect", "3")
+    cluster.until_one(nodes)
+    for host in hosts:
+        network.cut(client, host)
+    identity, options = None, {}
+    if scheme == "https":
+        authority = Authority(tmp_path)
+        identity = authority.issue(extensions=["-addext", f"subjectAltName=IP:{front.address}"])
+        options = {"ca": str(authority.cert)}
+    with nginx(front, tmp_path, nodes, identity):
         @each
         def _(library):
-            with Driver(library, http=[f"{scheme}://127.0.0.1:{port}/kv"], peer=[], ingress=True, **options) as kv:
-                use_everything(kv, f"{space}-{library}")
-                assert set(remote_ports(kv)) == {port}
+            url = f"{scheme}://{front.address}/kv"
+            with Driver(library, host=client, http=[url], peer=[], ingress=True, **options) as kv:
+                use_everything(kv, library)
 
 
 # What works over plain HTTP

@@ -37,7 +37,7 @@ def command(name):
     if name == "node":
         build_node_library()
         return ["node", NODE_LIBRARY / "drivers/scenario.js"], []
-    return [sys.executable, PYTHON_LIBRARY / "drivers/scenario.py"], [{"python": "blocking", "asyncio": "asyncio"}[name]]
+    return [sys.executable, PYTHON_LIBRARY / "drivers/scenario.py"], ["blocking" if name == "python" else name]
 
 
 def address(pair):

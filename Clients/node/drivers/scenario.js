@@ -26,6 +26,8 @@ const operations = {
   append: (r) => log(r).append(r.value),
   send: (r) => map(r).send(r.key, r.type, r.value, { codec: kvd.text }),
   unlock: async (r) => void (await locks.get(`${r.map}/${r.key}`).release()),
+  is_held: async (r) => locks.get(`${r.map}/${r.key}`).isHeld,
+  is_stale: async (r) => (await replicas.get(r.map)).isStale,
   async keys(r) {
     const keys = [];
     for await (const key of map(r).keys({ prefix: r.prefix })) keys.push(key);

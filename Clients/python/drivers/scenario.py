@@ -27,7 +27,8 @@ class Driver:
         self.is_blocking = api == "blocking"
         self.client: Any = (kvd.Client if self.is_blocking else kvd.AsyncClient)(
             options["http"], timeout=options.get("timeout", 10_000) / 1000, token=options.get("token"),
-            tls=ssl.create_default_context(cafile=options["ca"]) if "ca" in options else False)
+            tls=ssl.create_default_context(cafile=options["ca"]) if "ca" in options else False,
+            idempotent=options.get("idempotent", True))
         self.replicas: dict[str, asyncio.Task[kvd.Replica[str]]] = {}
         self.locks: dict[tuple[str, str], Any] = {}
 
@@ -83,6 +84,8 @@ class Driver:
                 if values.name not in self.replicas:
                     self.replicas[values.name] = asyncio.create_task(call(values.replica))
                 return (await self.replicas[values.name]).copy()
+            case "is_stale":
+                return (await self.replicas[values.name]).is_stale
             case "handle":
                 await call(values.handle, request["type"], add, codec=kvd.TEXT)
             case "send":
@@ -91,6 +94,8 @@ class Driver:
                 await call((lock := values.lock(key, ttl=ttl)).acquire)
                 self.locks[values.name, key] = lock
                 return str(lock.token)
+            case "is_held":
+                return self.locks[values.name, key].is_held
             case "unlock":
                 await call(self.locks.pop((values.name, key)).release)
             case unknown:
@@ -103,10 +108,10 @@ class Driver:
         except kvd.KVError as caught:
             error = next(iter(caught.errors.values())) if isinstance(caught, kvd.PartialError) else caught
             if isinstance(error, kvd.RefusedError):
-                write(id=request["id"], error="refused", status=error.status, message=str(error))
+                write(id=request["id"], error="refused", status=error.status, code=error.code, message=str(error))
             else:
                 kind = "unavailable" if isinstance(error, kvd.UnavailableError) else "unknown"
-                write(id=request["id"], error=kind, message=str(error))
+                write(id=request["id"], error=kind, code=error.code, message=str(error))
         else:
             if request["op"] not in ("follow", "watch", "handle"):
                 write(id=request["id"], result=result)
