@@ -46,12 +46,11 @@ extension Checks {
     expect(try await !sessions.touch("none", ttl: .seconds(1)))
 
     // Watchers know the value by the same revision, though it has a new place in the log.
-    for try await change in sessions.changes() {
-      expect(change.revision == revision && change.value == "ada")
-      break
-    }
+    var changes: KVChanges<String>.Iterator = sessions.changes().makeAsyncIterator()
+    let first: KVChange<String>? = try await changes.next()
+    expect(first?.revision == revision && first?.value == "ada")
     try await sessions.update("short", to: "x", ttl: .milliseconds(20))
-    for try await change in sessions.changes() where change.key == "short" && change.value == nil { break }
+    while let change: KVChange<String> = try await changes.next(), change.key != "short" || change.value != nil {}
     expect(try await sessions["s"] == "ada")
   }
 
