@@ -55,6 +55,12 @@ public struct KVMapSettings: Hashable, Sendable {
     self.replicas = replicas
     self.history = history
   }
+
+  /// Creates settings that name a mode. This is the signature of version 0.4.0.
+  @_disfavoredOverload
+  public init(mode: Mode = .replicated, ttl: Duration? = nil, replicas: Int? = nil, history: Int = 0) {
+    self.init(mode: Optional(mode), ttl: ttl, replicas: replicas, history: history)
+  }
 }
 
 extension KVMap {
