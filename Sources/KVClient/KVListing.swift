@@ -174,7 +174,9 @@ struct ListingReader: Sendable {
   /// Reads a page that the node has merged from all partitions.
   private mutating func readMerged(_ start: FrameListing) async throws {
     let next: FrameListing
-    do { (page, next) = try await ask(start) } catch KVError.refused(400, _) where fallback != nil {
+    do { (page, next) = try await ask(start) } catch KVError.refused(let status, _)
+      where fallback != nil && [400, 503].contains(status)
+    {
       if terms.allowsHashOrder { terms = fallback! } else { terms.isWhole = false }
       return
     }

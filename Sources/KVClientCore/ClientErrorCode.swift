@@ -18,6 +18,7 @@ package enum ClientErrorCode: UInt32, CaseIterable, Sendable {
   init?(status: Int, legacyMessage message: [UInt8]) {
     switch status {
     case 412 where message.starts(with: "An earlier attempt applied".utf8): self = .lapsed
+    case 412 where message.starts(with: "This was applied by an earlier attempt".utf8): self = .lapsed
     case 503 where message.starts(with: "Not applied: this feature requires version".utf8): self = .upgradeRequired
     case 503 where message.starts(with: "Not applied: there is no memory to keep the result".utf8): self = .resultsFull
     default: return nil
