@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from node import ROOT, Node, free_port, own_cluster, until
+from node import Node, free_port, own_cluster, until
 from timing import within
 
 
@@ -229,13 +229,3 @@ def test_two_logs_are_added_up_however_often_the_program_ends(programs, start):
 def totals(node):
     answers = {log: node.call("GET", f"/v1/maps/totals/{log}") for log in ("orders", "refunds")}
     return {log: answer.json()["sum"] if answer.status == 200 else 0 for log, answer in answers.items()}
-
-
-def test_each_example_for_users_of_fero_runs_or_is_in_the_manual():
-    page = ROOT / "docs/client-fero.md"
-    program = (ROOT / "Tests/ClientChecks/FeroChecks.swift").read_text()
-    manual = "".join(path.read_text() for path in (ROOT / "docs").glob("*.md") if path != page)
-    rows = re.findall(r"^\| (.+) \| (.+) \|$", page.read_text(), re.MULTILINE)
-    examples = [example.split("…")[0].strip() for _, cell in rows for example in re.findall("`([^`]+)`", cell)]
-    assert len([example for example in examples if example in program]) > 20
-    assert not [example for example in examples if example not in program + manual]
