@@ -60,7 +60,8 @@ extension KVMap {
     var terms = ClientTerms()
     terms.contentType = contentType
     terms.pointer = Array(type.utf8)
-    terms.once = client.idempotencyNumbers(1)
+    // A worker applies the request after the node has accepted it, so even an accepted one must not be acknowledged.
+    terms.once = client.retryKey(waits: true)
     terms.concern = FrameConcern(timeout: UInt32(clamping: max(1, timeout.milliseconds)))
     if answer.level != .reply { terms.range = FrameRange(count: 1) }
     let operation: ClientOperation
@@ -168,9 +169,7 @@ struct Worker<Value: Codable & Sendable>: Sendable {
     }
     while true {
       try Task.checkCancellation()
-      let result = await map.client.patientCall(question, wait: .milliseconds(Int(ClientJob.patience)))
-      // While no node answers, the client looks for one; but not once it is closed.
-      if case .failure(.unavailable) = result, !map.client.eventList.isOver { continue }
+      let result = await map.client.resumingCall(question, wait: .milliseconds(Int(ClientJob.patience)))
       guard let job = ClientJob(try map.client.check(result)) else { continue }
       let answer = await answer(job)
       // Others do the job again if nobody hears of this answer. A task that is cancelled could send nothing.
@@ -210,7 +209,7 @@ struct Worker<Value: Codable & Sendable>: Sendable {
   private func send(_ answer: [UInt8], for job: ClientJob) async throws {
     var terms = ClientTerms()
     terms.minimum = job.ticket
-    terms.once = map.client.idempotencyNumbers(1)
+    terms.once = map.client.retryKey()
     _ = try await map.client.call(.finishJob, map: map.map, key: "/", value: answer, terms: terms)
   }
 }

@@ -1,32 +1,43 @@
 """The scenario drivers of the client libraries (see Clients/README.md), and a cluster for them on loopback."""
 
+import contextlib
 import functools
 import itertools
 import json
 import os
 import queue
+import signal
 import subprocess
 import sys
 import threading
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from cluster import Cluster
 from node import ROOT, Node, free_port, own_cluster
+from programs import build
 
 NODE_LIBRARY = ROOT / "Clients/node"
 PYTHON_LIBRARY = ROOT / "Clients/python"
-# The words of the command before and after the options.
-DRIVERS = {
-    "node": (["node", NODE_LIBRARY / "drivers/scenario.js"], []),
-    "python": ([sys.executable, PYTHON_LIBRARY / "drivers/scenario.py"], ["blocking"]),
-    "asyncio": ([sys.executable, PYTHON_LIBRARY / "drivers/scenario.py"], ["asyncio"]),
-}
+DRIVERS = ("node", "python", "asyncio", "swift")
 
 
 @functools.cache
 def build_node_library():
     subprocess.run([ROOT / ".ci/node", "build"], check=True)
+
+
+@functools.cache
+def command(name):
+    """The words of a driver's command before and after the options. Builds the driver if necessary."""
+    if name == "swift":
+        return [build(["scenario-driver"]) / "scenario-driver"], []
+    if name == "node":
+        build_node_library()
+        return ["node", NODE_LIBRARY / "drivers/scenario.js"], []
+    return [sys.executable, PYTHON_LIBRARY / "drivers/scenario.py"], ["blocking" if name == "python" else name]
 
 
 def address(pair):
@@ -39,20 +50,21 @@ class Failure(Exception):
     def __init__(self, line):
         super().__init__(line)
         self.kind = (line["error"], line.get("status"))
+        self.code = line.get("code")
 
 
 class Driver:
     """A program with one client. `driver.get(map="m", key="k")` returns the result of that request."""
 
     def __init__(self, name, nodes=(), host=None, **options):
-        build_node_library()
         self.name = name
         options = {"http": [address(node.address) for node in nodes],
                    "peer": [address(node.peer_address) for node in nodes], **options}
-        before, after = DRIVERS[name]
+        before, after = command(name)
         self.process = (host.popen if host else subprocess.Popen)(
             [*map(str, before), json.dumps(options), *after], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
             env={**os.environ, "PYTHONPATH": str(PYTHON_LIBRARY / "src")})
+        self._exit_code = 0
         self._ids = itertools.count(1)
         self._lines = defaultdict(queue.SimpleQueue)
         self._lock = threading.Lock()
@@ -76,13 +88,17 @@ class Driver:
     def __getattr__(self, op):
         return lambda **fields: self.start(op, **fields).next()
 
+    def kill(self):
+        self._exit_code = -signal.SIGKILL
+        self.process.kill()
+
     def __enter__(self):
         return self
 
     def __exit__(self, failure, *_):
         try:
             self.process.stdin.close()
-            assert failure or self.process.wait(30) == 0
+            assert failure or self.process.wait(30) == self._exit_code
         finally:
             self.process.kill()
             self.process.wait()
@@ -106,6 +122,25 @@ class Pending:
         if "error" in line:
             raise Failure(line)
         return line["event"] if "event" in line else line["result"]
+
+
+@contextlib.contextmanager
+def running(*arguments, **options):
+    node = Node("--cores", "1", *arguments, **options)
+    try:
+        yield node
+    finally:
+        node.stop()
+
+
+def failure(call, **fields):
+    with pytest.raises(Failure) as caught:
+        call(**fields)
+    return caught.value.kind
+
+
+def port_of(library, node):
+    return node.peer_address if library in ("node", "swift") else node.address
 
 
 class LocalCluster(Cluster):
