@@ -26,7 +26,7 @@ struct LibraryCall {
   var isWeak: Bool { kind == .get ? level != .linearizable : concern == .one }
 
   /// The operation as the library makes it.
-  func operation(_ name: String, sender: Int) -> ClientOperation {
+  func operation(_ name: String) -> ClientOperation {
     var terms = ClientTerms()
     var (operation, value) = (FrameOperation.get, [UInt8]())
     switch kind {
@@ -41,7 +41,7 @@ struct LibraryCall {
       if level != .local { terms.concern = FrameConcern(read: level) }
     } else {
       if concern != .majority { terms.concern = FrameConcern(write: concern) }
-      if isRepeatable { terms.idempotencyKey = Array("\(sender)-\(tag)".utf8) }
+      if isRepeatable { terms.once = .session }
     }
     switch condition {
     case .exists: terms.revision = FrameRevision.present
@@ -100,7 +100,7 @@ extension World {
     call.deadline = now / 1_000_000 + patience
     if call.kind == .get { call.known = library.written[call.key] }
     library.calls[task] = call
-    let operation = call.operation(workload.keys[call.key].name, sender: number)
+    let operation = call.operation(workload.keys[call.key].name)
     library.core.submit(operation, call.tag, deadline: call.deadline, now: now / 1_000_000)
     if chance.permille(5) {
       let time = now + chance.below(200_000_000)
