@@ -46,16 +46,6 @@ extension Connections {
     collectedBytes + count <= limits.collectedBytes && (count <= Limits.largeValue || isBelow(percent: 100))
   }
 
-  /// Whether there is memory for the result of an operation that `copiesValue`. A write cannot be refused afterwards.
-  @inline(never)
-  func admitsCopy(for operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Bool {
-    let key: KeyRef = operation.pointee.key
-    let bytes: Int? =
-      operation.pointee.kind == .takeMessages
-      ? shard.store.messageLog(key.name, in: key.partition)?.pointee.bytes : shard.store.peek(key)?.value.count
-    return hasCapacity(forResponse: bytes ?? 0, limit: shard.configuration.limits.collectedBytes)
-  }
-
   /// Whether the node holds less than this part of its limit.
   func isBelow(percent: Int) -> Bool {
     memory.inspect { ($0.usage[.transit] + transitBytes - memory.reported[.transit]) * 100 < $0.transitLimit * percent }

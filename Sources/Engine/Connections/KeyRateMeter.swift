@@ -33,16 +33,3 @@ package struct KeyRateMeter {
     return emptyTimes[bucket] > now + Self.burst
   }
 }
-
-extension Connections {
-  /// Sets the `keyRate` of a client's operation with options.
-  @inline(__always)
-  mutating func meterKey(
-    of operation: UnsafeMutablePointer<Operation>, from client: UnsafeMutablePointer<Connection>,
-    _ shard: borrowing Shard
-  ) {
-    let rate: KeyRate = keyRates.rate(
-      of: operation.pointee.options.idempotencyKey, from: client.pointee.address, now: shard.monotonicMilliseconds)
-    operation.pointee.options.keyRate = rate != .low && shard.cluster.permits(.sessions) ? rate : .low
-  }
-}

@@ -1,13 +1,6 @@
 import Basics
 import Wire
 
-/// How far a reader has come among the saved results of a partition.
-struct SavedCursor: Equatable {
-  /// Among those with ordinary keys, and among those of sessions.
-  var number: Int = 0
-  var serial: Int = 0
-}
-
 /// The results of writes that carried an Idempotency-Key, so that a retry is answered with the first result
 /// (draft-ietf-httpapi-idempotency-key-header).
 ///

@@ -2,6 +2,7 @@ import Wire
 
 /// How a value is made from a base that the receiver has: the base's prefix, new bytes, and the base's suffix.
 package struct Delta: Equatable {
+  /// Where the receiver finds the bytes that are left out.
   package enum Base: Equatable {
     /// The key's current record, which has this offset.
     case stored(Offset)
@@ -9,6 +10,7 @@ package struct Delta: Equatable {
     case relayed(session: UInt64, request: UInt64, index: UInt16)
   }
 
+  /// The value that the prefix and the suffix come from.
   package let base: Base
   /// Bytes that are taken from the start and from the end of the base.
   package let prefix: Int
@@ -24,6 +26,7 @@ package struct Delta: Equatable {
 
 /// A DELTA: an APPEND of one put, without the bytes that its `Delta` takes from the base. See the article on frames.
 package struct DeltaSection {
+  /// The fields that it shares with an APPEND.
   package let section: SectionView
 
   fileprivate static var headCount: Int { 72 }
@@ -31,6 +34,7 @@ package struct DeltaSection {
 
   package init(_ section: SectionView) { self.section = section }
 
+  /// How to rebuild the value.
   package var delta: Delta {
     let first: UInt64 = section.read(UInt64.self, 40)
     return Delta(
