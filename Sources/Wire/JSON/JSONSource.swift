@@ -9,7 +9,9 @@ struct JSONSource: ~Copyable {
   }
 
   /// A container of less than 128 MiB in the first 512 MiB of the text. The limits of an edit are far below both.
-  private struct Extent {
+  ///
+  /// It is not private, because Swift 6.3 then crashes in debug builds of other files that copy a `JSONSource`.
+  struct Extent {
     private let bits: Int
 
     init(start: Int, count: Int, depth: Int32) {
