@@ -1,7 +1,12 @@
 """`kvd restore --map` and `--prefix`."""
 
+import json
+
+import pytest
+
 from commands import Commands
 from data_directories import get, put
+from maps import call, configure
 
 
 def test_only_the_selected_keys_are_restored(start, tmp_path):
@@ -22,3 +27,20 @@ def test_only_the_selected_keys_are_restored(start, tmp_path):
     assert kvd("restore", file, "--map", "bank", "--prefix", "a") == "1 written\n"
     assert 'no keys in map "typo"' in kvd.error("restore", file, "--map", "typo")
     assert "--map" in kvd.error("restore", file, "--prefix", "a", code=64)
+
+
+@pytest.mark.parametrize("options", [(), ("--map", "m")], ids=["all", "one"])
+@pytest.mark.parametrize("settings", [{"mode": "atomic"}, {"ttl": "1h", "lease": True}], ids=json.dumps)
+def test_a_deleted_map_gets_its_settings_back(start, tmp_path, settings, options):
+    node, file = start(), str(tmp_path / "backup.kvd")
+    kvd, saved = Commands(node), configure(node, "/v1/maps/m", **settings)
+    put(node, "/v1/maps/m/k", b"v")
+    kvd("snapshot", file)
+    call(node, "DELETE", "/v1/maps/m")
+    metrics = node.call("GET", "/metrics").body
+    kvd("restore", file, *options)
+    assert (call(node, "GET", "/v1/maps/m")["settings"], get(node, "/v1/maps/m/k")) == (saved, b"v")
+    assert b'map="m"' not in metrics
+    changed = configure(node, "/v1/maps/m", ttl="2h")
+    kvd("restore", file, *options)
+    assert call(node, "GET", "/v1/maps/m")["settings"] == changed

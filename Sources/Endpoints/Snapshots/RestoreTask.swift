@@ -71,7 +71,8 @@ final class RestoreTask: HTTPTask, RequestTask {
       if let copies = context.cluster.view?.topology?.copies {
         settings.replicas = min(settings.replicas, UInt16(copies))
       }
-      if settings != current, current.version == 0 || restore.replaces {
+      // A deleted map keeps its entry and version, so only the values show whether it has settings.
+      if settings != current, current.isDefault || restore.replaces {
         restore.maps.append(([UInt8](name), settings))
       }
       return 0

@@ -18,7 +18,7 @@ package struct MapMetrics {
   init(_ table: borrowing MapTable, _ shard: inout Shard) {
     guard shard.store.partitionTotal > 0 else { return }
     groups = GroupReport.all(&shard)
-    for name in [[]] + table.entries.map(\.name) {
+    for name in [[]] + table.entries.filter({ !$0.settings.isDefault }).map(\.name) {
       let usage = name.withUnsafeBytes { shard.store.mapCounts.usage(of: table.marked($0))?.pointee }
       let label = name.isEmpty ? "default" : String(decoding: name, as: UTF8.self)
       maps[label] = (UInt64(usage?.bytes ?? 0), UInt64(usage?.evictions ?? 0))
