@@ -5,6 +5,8 @@ import Wire
 
 /// Lists keys at their owners, and deletes them like a client would. So watchers, workers and copies see ordinary
 /// deletions.
+///
+/// A synced request also relies on the keys that it did not find, so it ends with a `SyncBarrier`.
 final class DeletionTask: RangeClient {
   private enum Step {
     /// The keys that are stored under this name.
@@ -17,14 +19,18 @@ final class DeletionTask: RangeClient {
   private var request: DeletionRequest
   private let steps: [Step]
   private var reader: RangeReader?
-  private var nextElement: Int = DeletionTask.writeElement + 1
+  private var nextElement: Int = DeletionTask.barrierElement + 1
   /// The keys to delete next, from `offset` on.
   private var page: RangePage = RangePage()
   private var offset: Int = 0
   private var (listed, pending, deleted): (Int, Int, Int) = (0, 0, 0)
   private var failure: SavedFailure?
+  /// Nil unless the request is synced.
+  private var barrier: SyncBarrier?
+  private var hasResetSettings: Bool = false
 
   private static var writeElement: Int { 0 }
+  private static var barrierElement: Int { 1 }
   /// The deletions that one task has in flight, and the tasks of one core.
   private static var window: Int { 128 }
   private static var maximumTasks: Int { 128 }
@@ -41,6 +47,13 @@ final class DeletionTask: RangeClient {
     self.request = request
     if request.listing.prefix.isEmpty { self.request.listing.order = .place }
     guard request.step < steps.count else { throw .badCursor }
+    // The setting needs disks only for keys, so that an empty map can be deleted in a cluster without them.
+    let inheritsSync: Bool =
+      request.options.sync == .inherited && context.cluster.view?.topology?.usesDiskSets == true
+      && request.map.withUnsafeBytes { context.maps.settings(of: $0).syncs }
+    if request.options.sync == .required || inheritsSync {
+      barrier = SyncBarrier(map: request.listing.prefix.isEmpty ? request.map : visible)
+    }
   }
 
   func target(element: Int, _ context: inout some TaskHost) -> ReplyTarget {
@@ -64,7 +77,9 @@ final class DeletionTask: RangeClient {
       return context.tasks.retry(id, within: Self.pollInterval, now: now)
     }
     guard offset == page.records.count else { return deleteKeys(&context) }
-    guard request.step < steps.count, listed < request.limit else { return finish(&context) }
+    guard request.step < steps.count, listed < request.limit else {
+      return barrier?.isSubmitted == false ? submitBarrier(&context) : finish(&context)
+    }
     do { try begin(steps[request.step], &context) } catch {
       failure = SavedFailure(OperationResult(error))
       finish(&context)
@@ -72,11 +87,12 @@ final class DeletionTask: RangeClient {
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
-    guard element == Self.writeElement else {
+    guard element <= Self.barrierElement else {
       return handle(reader?.receive(result, element: element, self, &context), &context)
     }
     if result.status == .noContent { deleted += 1 }
-    if result.status.isError, result.status != .notFound, failure == nil { failure = SavedFailure(result) }
+    let expected: Status = element == Self.barrierElement ? .conditionFailed : .notFound
+    if result.status.isError, result.status != expected, failure == nil { failure = SavedFailure(result) }
     endWrite(&context)
   }
 
@@ -117,25 +133,40 @@ final class DeletionTask: RangeClient {
     // A cache has neither copies nor a journal.
     if record.map.first != KeyRef.cacheMark { (operation.hasOptions, operation.options) = (true, request.options) }
     context.maps.noteCheck(record.map, &operation)
+    send(&operation, element: Self.writeElement, &context)
+  }
+
+  private func submitBarrier(_ context: inout some TaskHost) {
+    pending += 1
+    for _ in 0..<Self.window {
+      guard var operation: Operation = barrier?.next(&context.turn.scratch) else { break }
+      send(&operation, element: Self.barrierElement, &context)
+    }
+    endWrite(&context)
+  }
+
+  private func send(_ operation: UnsafePointer<Operation>, element: Int, _ context: inout some TaskHost) {
     context.turn.budget.charge(TurnBudget.stepCost)
     pending += 1
-    let place: Destination = Destination(rawValue: context.destination(of: &operation))
-    let result: OperationResult? = context.submit(&operation, at: place, over: nil, mayQueue: true) {
-      target(element: Self.writeElement, &$0)
+    let place: Destination = Destination(rawValue: context.destination(of: operation))
+    let result: OperationResult? = context.submit(operation, at: place, over: nil, mayQueue: true) {
+      target(element: element, &$0)
     }
-    if let result { receive(result, element: Self.writeElement, &context) }
+    if let result { receive(result, element: element, &context) }
   }
 
   private func resetSettings(_ context: inout some TaskHost) throws(Problem) {
     request.step += 1
     let name: UnsafeRawBufferPointer = context.turn.scratch.copy(request.map)
-    guard !context.maps.settings(of: name).isDefault else {
+    let current: MapSettings = context.maps.settings(of: name)
+    // An earlier reset may not be on the disks yet.
+    guard !current.isDefault || current.version > 0 && request.options.sync == .required else {
       request.step = steps.count
-      return finish(&context)
+      return context.tasks.wake(id)
     }
     let task: MapSettingsTask = try MapSettingsTask(name, .remove, sync: request.options.sync, &context)
     task.replyTo = target(element: Self.writeElement, &context)
-    pending += 1
+    (pending, hasResetSettings) = (pending + 1, true)
     task.start(&context)
   }
 
@@ -153,7 +184,8 @@ final class DeletionTask: RangeClient {
     failure?.withResult { cause in
       let progress: String = deleted > 0 ? "Stopped after deleting \(deleted) of the keys. " : ""
       // 503 would promise that nothing has changed.
-      let status: Status = cause.status == .unavailable && deleted > 0 ? .unknownResult : cause.status
+      let hasChanged: Bool = deleted > 0 || hasResetSettings
+      let status: Status = cause.status == .unavailable && hasChanged ? .unknownResult : cause.status
       let reason: String =
         cause.status == .unknownResult
         ? "Unknown: some deletions were not confirmed. Repeat the request."

@@ -145,7 +145,7 @@ final class MapSettingsTask: RequestTask {
       context.shard.propose(.setMap(entry))
       if awaitsDisks { context.shard.propose(.markWritten) }
     case .proposed where current.version <= entry.settings.version,
-      .proposed where awaitsDisks && context.cluster.view?.topology?.disks.areSettingsDurable == false,
+      .proposed where awaitsDisks && !isDurable(current, in: context.cluster.view?.topology),
       .following where current.version < entry.settings.version:
       guard context.monotonic >= deadline else { return context.tasks.waitForView(id, until: deadline) }
       finish(OperationResult(.settingsUnknown), &context)
@@ -160,6 +160,12 @@ final class MapSettingsTask: RequestTask {
       distribute(toOtherNodes: false, &context)
     case .confirming: preconditionFailure("only results continue it")
     }
+  }
+
+  /// Another core may have distributed equal settings before this one has adopted their topology.
+  private func isDurable(_ current: MapSettings, in topology: Topology?) -> Bool {
+    guard let topology else { return false }
+    return topology.disks.areSettingsDurable && topology.settings(of: entry.name).version >= current.version
   }
 
   /// Another change has come first. A patch is merged into that one, since it may concern other settings.

@@ -49,7 +49,8 @@ extension Core {
         || keyspace.wasGranted(operation, group: group, &shard))
     guard !proceeds, wait.milliseconds > 0 else {
       operations.lines.leave(id, key, group: group)
-      return proceeds ? withUnsafePointer(to: write) { perform($0, target) } : OperationResult(status: .accepted)
+      if proceeds { return withUnsafePointer(to: write) { perform($0, target) } }
+      return wait.isCancelled ? OperationResult(status: .accepted) : withUnsafePointer(to: write) { deny($0, target) }
     }
     guard !isShuttingDown, operations.postponed.count < min(limits.waitingAnswers / 2, shard.longPollLimit) else {
       return OperationResult(isShuttingDown ? .goingDown : .overloaded)

@@ -27,6 +27,14 @@ extension Core {
     return nil
   }
 
+  /// Ends a waiting write whose turn has not come. Like a refusal, that depends on what earlier writes have stored.
+  mutating func deny(_ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester) -> OperationResult? {
+    let result: OperationResult = OperationResult(status: .accepted)
+    guard mustSync(result, operation), journal.admit(operation, keyspace.maps, shard) == nil else { return result }
+    parkUntilSynced(result, operation, target(&self))
+    return nil
+  }
+
   mutating func parkUntilSynced(_ result: OperationResult, _ operation: UnsafePointer<Operation>, _ target: Requester) {
     shard.metrics.count(.parked)
     let partition = operation.pointee.key.partition
