@@ -13,6 +13,11 @@ final class MetricsTask: HTTPTask, RequestTask {
   private let prefixes: [[UInt8]]
   private var sum: MetricsSum
   private var missing = 0
+  /// The cores whose next slice of groups is requested in a later turn.
+  private var scans: [(core: Int, cursor: GroupScan.Cursor)] = []
+
+  /// The element of core 0's groups. Those of the other cores follow.
+  private static var groupsElement: Int { 2 }
 
   init(_ entry: BatchEntry, _ page: Page) {
     self.page = page
@@ -28,17 +33,39 @@ final class MetricsTask: HTTPTask, RequestTask {
       queries.append(CoreQuery(kind: .sweep))
       sum.recent = DigestTable()
     }
-    missing = cores.count * queries.count
+    if page == .metrics { scans = cores.map { ($0, GroupScan.Cursor()) } }
+    missing = cores.count * queries.count + scans.count
     for core in cores {
       for (element, query) in queries.enumerated() {
         let sample = context.ask(core, query) { target(element: element, &$0) }
         if let sample { receive(sample, element: element, &context) }
       }
     }
+    resume(&context)
+  }
+
+  func resume(_ context: inout some TaskHost) {
+    for (core, cursor) in exchange(&scans, with: []) {
+      let element: Int = Self.groupsElement + core
+      let slice: OperationResult? = context.ask(core, CoreQuery(kind: .groups(cursor))) {
+        target(element: element, &$0)
+      }
+      if let slice { receive(slice, element: element, &context) }
+    }
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
-    if element == 0 { sum.add(result.value.bytes) } else { sum.recent?.add(result.value.bytes) }
+    switch element {
+    case 0: sum.add(result.value.bytes)
+    case 1: sum.recent?.add(result.value.bytes)
+    default:
+      let scan: GroupScan = GroupScan(decoding: result.value)
+      sum.maps.groups += scan.groups
+      guard let cursor: GroupScan.Cursor = scan.next else { break }
+      scans.append((element - Self.groupsElement, cursor))
+      suspend(&context)
+      return context.tasks.wake(id)
+    }
     missing -= 1
     guard missing == 0 else { return }
     switch page {
@@ -55,7 +82,7 @@ final class MetricsTask: HTTPTask, RequestTask {
 struct MetricsSum {
   private var metrics = CoreMetrics()
   private var digests: DigestTable?
-  private(set) var maps = MapMetrics()
+  var maps = MapMetrics()
   /// The checksums of the cores' sweeps, if they were requested.
   var recent: DigestTable?
 

@@ -80,30 +80,44 @@ extension Keyspace {
 
   // MARK: Logs
 
-  /// The number of logs is unbounded, so this stops after the partition in which a slice's work is used up.
+  /// The costs of passing a log or a slot of a table, and of reading a log's figures, in the units of `TurnBudget`.
+  private static var visitCost: Int { 96 }
+  private static var figuresCost: Int { 768 }
+
+  /// Logs have no index by name, and their number is unbounded. So this stops after the partition in which the turn's
+  /// budget is spent, and reads the figures only of logs that may be on the page.
   private func addLogs(
     in partitions: [PartitionID], _ request: SummaryRequest, to summary: inout Summary, _ shard: inout Shard
   ) {
-    var names: Set<[UInt8]> = []
-    var work = 0
+    // A spent turn still answers for a few logs.
+    let maximumWork: Int = max(32 * Self.figuresCost, shard.turn.budget.remaining)
+    // One more shows whether the page is truncated.
+    var first: FirstNames = FirstNames(capacity: request.limit + 1)
+    var work: Int = 0
     for id in partitions {
-      guard work < Keyspace.sliceSlots else {
+      guard work < maximumWork else {
         summary.end = Int(id.rawValue)
         break
       }
-      work += visitLogs(in: id, &shard) { if request.includes($0) { names.insert([UInt8]($0)) } }
+      let visits: Int = visitLogs(in: id, &shard) { name, shard in
+        guard request.includes(name), let index: Int = first.index(for: name) else { return }
+        work += Self.figuresCost
+        if let log: LogSummary = logSummary(KeyRef.log(name), shard) { first.insert(name, log.values, at: index) }
+      }
+      work += visits * Self.visitCost
     }
-    summary.fill(with: names.map { (name: $0, item: ()) }, limit: request.limit) { name, _ in
-      name.withUnsafeBytes { logSummary(KeyRef.log($0), shard)?.values }
-    }
+    shard.turn.budget.charge(work)
+    summary.fill(with: first.entries, limit: request.limit) { _, values in values }
   }
 
-  /// Visits the names of a partition's logs: those with messages, then those with settings. Returns the work done, in
-  /// slots of a listing.
-  private func visitLogs(in id: PartitionID, _ shard: inout Shard, _ visit: (UnsafeRawBufferPointer) -> Void) -> Int {
+  /// Visits the names of a partition's logs: those with messages, then those with settings. Returns the number of logs
+  /// and slots that it has passed.
+  private func visitLogs(
+    in id: PartitionID, _ shard: inout Shard, _ visit: (UnsafeRawBufferPointer, borrowing Shard) -> Void
+  ) -> Int {
     var work = 0
     shard.store.visitLogs(in: id) { log in
-      visit(UnsafeRawBufferPointer(log.pointee.name))
+      visit(UnsafeRawBufferPointer(log.pointee.name), shard)
       work += 1
     }
     let index = Int(id.rawValue) - shard.partitions.lowerBound
@@ -117,7 +131,7 @@ extension Keyspace {
       cursor = shard.store.list(
         map: map, prefix: UnsafeRawBufferPointer(start: nil, count: 0), from: from, maximumKeys: 256,
         maximumSlots: Keyspace.sliceSlots, before: id.rawValue + 1, now: shard.wall, into: &records)
-      for position in 0..<records.count { visit(records[position].key) }
+      for position in 0..<records.count { visit(records[position].key, shard) }
       work += records.slots + records.sortedSlots
     }
     return work

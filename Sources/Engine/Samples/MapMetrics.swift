@@ -9,15 +9,14 @@ package struct MapMetrics {
   /// By the map's name.
   package private(set) var maps: [String: (bytes: UInt64, evictions: UInt64)] = [:]
 
-  /// The consumer groups of the logs that it owns; see `GroupReport.all`.
-  package private(set) var groups: [(name: [UInt8], report: GroupReport)] = []
+  /// The consumer groups of the logs that it owns; see `GroupScan`. They are not part of `bytes`.
+  package var groups: [(name: [UInt8], report: GroupReport)] = []
 
   /// No maps.
   package init() {}
 
-  init(_ table: borrowing MapTable, _ shard: inout Shard) {
+  init(_ table: borrowing MapTable, _ shard: borrowing Shard) {
     guard shard.store.partitionTotal > 0 else { return }
-    groups = GroupReport.all(&shard)
     for name in [[]] + table.entries.filter({ !$0.settings.isDefault }).map(\.name) {
       let usage = name.withUnsafeBytes { shard.store.mapCounts.usage(of: table.marked($0))?.pointee }
       let label = name.isEmpty ? "default" : String(decoding: name, as: UTF8.self)
@@ -28,11 +27,6 @@ package struct MapMetrics {
   /// The encoding that `add` takes. It has as many maps as fit into `Limits.summaryBytes`.
   var bytes: [UInt8] {
     var writer = BeaconWriter()
-    writer.u16(UInt16(groups.count))
-    for (name, report) in groups {
-      writer.block(name)
-      writer.block(withUnsafeBytes(of: report) { Array($0) })
-    }
     for (name, usage) in maps.sorted(by: { $0.key < $1.key }) where writer.bytes.count < Limits.summaryBytes {
       writer.block(Array(name.utf8))
       writer.u64(usage.bytes)
@@ -45,10 +39,6 @@ package struct MapMetrics {
   package mutating func add(_ sample: RawSpan) {
     sample.withUnsafeBytes {
       var reader = BeaconReader($0)
-      for _ in 0..<((try? reader.u16()) ?? 0) {
-        guard let name = try? reader.block(), let report = try? reader.block() else { return }
-        groups.append((name, report.withUnsafeBytes { $0.loadUnaligned(as: GroupReport.self) }))
-      }
       while let name = try? reader.block(), let bytes = try? reader.u64(), let evictions = try? reader.u64() {
         let label = String(decoding: name, as: UTF8.self)
         let sum = maps[label] ?? (0, 0)

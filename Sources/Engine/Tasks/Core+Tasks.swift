@@ -67,6 +67,7 @@ extension Core {
       if entry.name.withUnsafeBytes({ keyspace.maps.set($0, entry.settings) }) { resetFeed() }
       keyspace.maps.applyPolicies(to: &shard.store)
     case .metrics(let withDigests): bytes = sampleMetrics(withDigests: withDigests)
+    case .groups(let cursor): bytes = GroupScan(from: cursor, &shard).bytes
     case .sweep: bytes = samples.sweep.sample(shard).bytes
     case .lost(let limit):
       query.prefix.withUnsafeBytes { replicator.appendLost(LossPlace(text: $0), limit, to: &bytes, shard) }
@@ -122,7 +123,7 @@ extension Core {
     metrics.set(.queuedBytes, operations.jobs.bytes + operations.queue.bytes + relayed)
     metrics.set(.cachedBytes, keyspace.cachedCopies.bytes)
     metrics.set(.retryWindow, keyspace.results.window(now: wall, limits: limits))
-    guard withDigests else { return metrics.bytes + MapMetrics(keyspace.maps, &shard).bytes }
+    guard withDigests else { return metrics.bytes + MapMetrics(keyspace.maps, shard).bytes }
     return metrics.bytes + samples.digests.sample(&shard, slot: replicator.ownSlot).bytes
   }
 

@@ -40,6 +40,8 @@ package struct CoreQuery {
     case setMap
     /// A sample for `MetricsSum`.
     case metrics(withDigests: Bool)
+    /// The next `GroupScan`.
+    case groups(GroupScan.Cursor)
     /// The `DigestTable` of the `DigestSweep`.
     case sweep
     /// A part of a listing of `map`, in the form of the result of `OperationKind.list`.

@@ -97,9 +97,18 @@ struct ConsumerGroup {
   /// The dead letters that have yet to be copied out of the log.
   mutating func exhausted(_ shard: borrowing Shard) -> [Delivery] {
     let now: UInt64 = shard.wall
-    return deliveries.due(at: now + Self.copyRetry, shard.store).filter {
-      isExhausted($0) && ($0.deadline <= now || !$0.isHeld)
+    let attempts: UInt64 = state.attempts
+    return deliveries.due(at: now + Self.copyRetry, shard.store) { $0.isDead(after: attempts, at: now) }
+  }
+
+  /// The number of `exhausted` deliveries. It copies none of them, and charges the turn's budget.
+  func countExhausted(_ shard: inout Shard) -> Int {
+    let (now, attempts): (UInt64, UInt64) = (shard.wall, state.attempts)
+    let (count, bytes): (Int, Int) = deliveries.countDue(at: now + Self.copyRetry, shard.store) {
+      $0.isDead(after: attempts, at: now)
     }
+    shard.turn.budget.charge(bytes)
+    return count
   }
 
   // MARK: Taking and finishing

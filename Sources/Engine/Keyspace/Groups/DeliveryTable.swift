@@ -20,6 +20,8 @@ struct Delivery: BitwiseCopyable {
 
   var letter: UInt64? { id >= Self.letterBit ? id - Self.letterBit : nil }
   func isExhausted(after limit: UInt64) -> Bool { attempts >= limit || dead != 0 }
+  /// Whether its last attempt is over.
+  func isDead(after limit: UInt64, at now: UInt64) -> Bool { isExhausted(after: limit) && (deadline <= now || !isHeld) }
   mutating func markDead() { dead = 1 }
   var isHeld: Bool {
     get { held != 0 }
@@ -79,6 +81,26 @@ struct DeliveryTable {
       found += read(index, store).filter { $0.deadline <= time && isWanted($0) }.prefix(limit - found.count)
     }
     return found
+  }
+
+  /// Counts what `due` would return, reading the pages in place. Also returns the bytes that it has read.
+  func countDue(at time: UInt64, _ store: borrowing Store, where isWanted: (Delivery) -> Bool) -> (Int, bytes: Int) {
+    var (count, bytes): (Int, Int) = (0, pages.count * MemoryLayout<Summary>.stride)
+    func visit(_ page: UnsafeRawBufferPointer) {
+      for offset in stride(from: 0, to: page.count, by: MemoryLayout<Delivery>.stride) {
+        let delivery: Delivery = page.loadUnaligned(fromByteOffset: offset, as: Delivery.self)
+        if delivery.deadline <= time, isWanted(delivery) { count += 1 }
+      }
+      bytes += page.count
+    }
+    for page in pages where page.summary.earliest <= time {
+      if let known: [Delivery] = page.deliveries {
+        known.withUnsafeBytes(visit)
+      } else if let record: RecordView = keys.record(.page(page.summary.number), store) {
+        visit(record.value)
+      }
+    }
+    return (count, bytes)
   }
 
   /// Those that a request still holds.

@@ -13,8 +13,10 @@ package struct GroupReport: BitwiseCopyable {
   /// The number of dead letters.
   package let dead: UInt64
 
-  init(_ group: inout ConsumerGroup, _ shard: borrowing Shard) {
-    let exhausted: UInt64 = UInt64(group.exhausted(shard).count)
+  /// Charges the turn's budget, since it may read all of the group's deliveries.
+  init(_ group: ConsumerGroup, _ shard: inout Shard) {
+    let exhausted: UInt64 = UInt64(group.countExhausted(&shard))
+    shard.turn.budget.charge(TurnBudget.stepCost)
     taken = UInt64(group.deliveries.count) - exhausted
     (backlog, dead) = (group.waiting + taken, group.state.letterEnd - group.state.firstDead + exhausted)
     var oldest: [UInt64] = backlog == 0 ? [] : [group.floor, group.deliveries.firstID]
@@ -25,34 +27,12 @@ package struct GroupReport: BitwiseCopyable {
       shard.wall
       - oldest.reduce(shard.wall) { min($0, group.content(of: Delivery(id: $1), shard.store)?.message.time ?? .max) }
   }
-
-  /// The groups in the partitions that a shard owns, by the names of log and group, which a zero separates.
-  static func all(_ shard: inout Shard) -> [(name: [UInt8], report: GroupReport)] {
-    guard !shard.partitions.isEmpty, shard.store.mayHaveKeys(of: GroupKeys.stateMap) else { return [] }
-    var records: RecordList = RecordList(capacity: 16)
-    for partition in shard.store.partitionsWithKeys(
-      of: GroupKeys.stateMap, among: PartitionSet(range: shard.partitions)
-    ).elements
-    where shard.isSettledOwner(of: partition) && records.count < Limits.reportedGroups {
-      _ = shard.store.list(
-        map: GroupKeys.stateMap, prefix: UnsafeRawBufferPointer(start: nil, count: 0),
-        from: ListCursor(partition: PartitionID(UInt16(partition)), tag: 0), maximumKeys: Limits.reportedGroups,
-        maximumSlots: .max,
-        before: UInt16(partition + 1), now: 0, into: &records)
-    }
-    return (0..<min(records.count, Limits.reportedGroups)).compactMap { index in
-      let names: [Swift.Slice<UnsafeRawBufferPointer>] = records[index].key.split(separator: 0)
-      let keys: GroupKeys = GroupKeys(log: .log(UnsafeRawBufferPointer(rebasing: names[0])), group: Array(names[1]))
-      guard var group: ConsumerGroup = ConsumerGroup(keys, shard.store) else { return nil }
-      return (Array(records[index].key), GroupReport(&group, shard))
-    }
-  }
 }
 
 extension ConsumerGroup {
   /// Adds an object with its settings and figures.
-  mutating func describe(to json: inout JSONWriter, _ shard: borrowing Shard) {
-    let report: GroupReport = GroupReport(&self, shard)
+  func describe(to json: inout JSONWriter, _ shard: inout Shard) {
+    let report: GroupReport = GroupReport(self, &shard)
     let timeout: [UInt8] = Array(unsafeUninitializedCapacity: 32) {
       $1 = Text.writeDuration(state.timeout, to: $0.baseAddress!)
     }

@@ -176,14 +176,14 @@ extension Keyspace {
 
   private func describe(_ group: inout ConsumerGroup, _ shard: inout Shard) -> OperationResult {
     var text: JSONWriter = JSONWriter()
-    group.describe(to: &text, shard)
+    group.describe(to: &text, &shard)
     return json(text.finish(), &shard)
   }
 
   private func describeGroups(of log: KeyRef, _ shard: inout Shard) -> OperationResult {
     var text: JSONWriter = JSONWriter()
     text.object {
-      $0.array("groups") { for var group in shard.store.groups(of: log) { group.describe(to: &$0, shard) } }
+      $0.array("groups") { for group in shard.store.groups(of: log) { group.describe(to: &$0, &shard) } }
     }
     return json(text.finish(), &shard)
   }
