@@ -14,7 +14,8 @@ struct Recover: ClientCommand {
       had are lost. Make sure that those nodes are no longer running.
 
       With --lost, it removes a node that a cluster of three keeps as a member although it is down. It also starts a \
-      cluster that is waiting for saved data, and first lists what each starting node has.
+      cluster that is waiting for saved data, even with fewer nodes than --expect or --join require, and first lists \
+      what each starting node has.
       """)
   @Argument(help: ArgumentHelp("Same as --node.", valueName: "node")) var address: String?
   @Option(name: .long, help: "Name or ID of a lost node; repeatable. (default: all unreachable nodes)") var lost:
@@ -32,6 +33,9 @@ struct Recover: ClientCommand {
     let table = try ClusterTable(asking: node.description)
     if let awaited = table.report.awaitedData { return try stopWaiting(node, for: awaited, table) }
     guard !keep else { throw ClientFailure(description: "--keep applies only to a node that waits for saved data.") }
+    guard !table.report.members.isEmpty else {
+      throw ClientFailure(description: "\(node) has no cluster to recover. \(table.report.waitingReason)")
+    }
     print(table.lines(isColoured: false).joined(separator: "\n") + "\n")
     guard table.report.isStalled else {
       guard !lost.isEmpty else { return print("The cluster is not waiting for lost nodes.") }
@@ -40,9 +44,10 @@ struct Recover: ClientCommand {
       _ = try poll(node) { report in !report.members.contains { ids.contains($0.id) } }
       return print("The cluster continues without \(lost.joined(separator: ", ")).")
     }
-    let report = try giveUpLostNodes(table, via: node)
-    print(
-      report.awaitedData ?? "The cluster accepts writes again. For data that may be missing, see \(node.url)/v1/lost")
+    if let awaited: String = try giveUpLostNodes(table, via: node).awaitedData {
+      throw ClientFailure(description: "the cluster is still waiting. \(awaited)")
+    }
+    print("The cluster accepts writes again. For data that may be missing, see \(node.url)/v1/lost")
   }
 
   /// Returns once every partition has an owner that is not one of the lost nodes.
@@ -99,7 +104,7 @@ struct Recover: ClientCommand {
     guard answer?.status == 204 else {
       throw answer?.failure(from: node.authority) ?? ClientFailure(description: "\(node) is not responding.")
     }
-    _ = try poll(node) { $0.awaitedData != awaited }
+    _ = try poll(node, until: \.isServing)
     print("The cluster continues with its remaining data: see \(node.url)/v1/lost")
   }
 
@@ -145,15 +150,26 @@ struct Recover: ClientCommand {
   /// Returns the node's first report that satisfies the condition.
   private func poll(_ node: NodeAddress, until isDone: (ClusterReport) -> Bool) throws -> ClusterReport {
     var failures: Int = 0
+    var last: ClusterReport?
     for _ in 0..<(4 * Recover.patience) {
       usleep(250_000)
       let report: ClusterReport? = try? ClusterReport(asking: node.description)
       if let report, isDone(report) { return report }
-      failures = report == nil ? failures + 1 : 0
+      (failures, last) = (report == nil ? failures + 1 : 0, report ?? last)
       if failures == 20 { throw ClientFailure(description: "\(node) has stopped responding: see its log.") }
     }
-    throw ClientFailure(
-      description: "the cluster is still waiting. More nodes may be missing, or the others cannot reach each other."
-    )
+    throw ClientFailure(description: "the cluster is still waiting. \(last?.waitingReason ?? "")")
+  }
+}
+
+extension ClusterReport {
+  /// Whether the node has a cluster that has loaded its data and accepts writes.
+  fileprivate var isServing: Bool {
+    awaitedData == nil && !isStalled && !failedChecks.contains { $0.hasPrefix("data ") }
+  }
+
+  /// Why the node does not serve, as far as it knows.
+  fileprivate var waitingReason: String {
+    awaitedData ?? warnings.first ?? "More nodes may be missing, or the others cannot reach each other."
   }
 }

@@ -363,6 +363,7 @@ package final class ControlPlane {
     let topology = Topology(
       founding: founding.cluster, copies: founding.copies, members: members, voters: voters, index: LogIndex(1))
     cluster = founding.cluster
+    if members.count == 1, discovery.ignoresMissingNodes { mayServeAlone = true }
     if let time = cluster.foundingTime {
       clock.found(cluster, at: time, proposersError: isProposer ? discovery.clockError ?? 0 : nil, now: now)
     }

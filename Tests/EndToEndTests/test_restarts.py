@@ -8,7 +8,7 @@ import signal
 import pytest
 
 from data_directories import awaited, get, is_serving, kill, metric, put, restored, stop, write
-from node import Node, lasts, run_kvd, until
+from node import Node, free_port, lasts, run_kvd, until
 
 THREE = ("--expect", "3")
 
@@ -111,6 +111,31 @@ def test_a_node_that_is_left_alone_refuses_synced_writes_until_the_operator_agre
     assert nodes[0].call("PUT", "/plain", b"v").status == 201
     assert run_kvd("recover", nodes[0].url, "--yes").returncode == 0
     put(nodes[0], "/k?sync=true", b"alone")
+
+
+@pytest.mark.parametrize("has_join", [False, True], ids=["expect", "join"])
+@pytest.mark.parametrize(("end", "survivors"), [(kill, 1), (stop, 1), (kill, 2)])
+def test_recover_returns_once_the_survivors_serve_without_the_expected_nodes(site, end, survivors, has_join):
+    size = 2 * survivors + 1
+    arguments = ["--expect", str(size), "--replicas", str(size)]
+    nodes = site.start(*range(size), arguments=arguments)
+    put(nodes[0], "/k?sync=true&w=all", b"v")
+    end(nodes)
+    arguments += ["--join", ",".join(f"127.0.0.1:{free_port()}" for _ in range(4))] * has_join
+    nodes = site.start(*range(survivors), arguments=arguments, is_ready=False)
+    until(lambda: "kvd recover" in awaited(nodes[0])
+          and len(nodes[0].call("GET", "/v1/cluster").json()["saved_data"]) == survivors, "all have their data", 20)
+    done = run_kvd("recover", nodes[0].url, "--yes", seconds=70)
+    assert done.returncode == 0 and get(nodes[0], "/k") == b"v", done
+    put(nodes[0], "/k?sync=true", b"new")
+    until(lambda: all(map(is_serving, nodes)), "the survivors are ready", 40)
+
+
+def test_recover_does_not_found_a_cluster_without_data(site):
+    node, = site.start(0, arguments=THREE, is_ready=False)
+    until(lambda: "1 of 3 nodes" in report(node), "it waits")
+    done = run_kvd("recover", node.url, "--yes")
+    assert done.returncode == 1 and "--expect" in done.stderr and not is_serving(node), done
 
 
 def test_a_cluster_with_one_copy_that_was_scaled_to_one_node_restarts_alone(site):

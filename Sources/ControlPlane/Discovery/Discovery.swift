@@ -51,6 +51,8 @@ package struct Discovery: Sendable {
   private var joinListDeadline: UInt64
   /// Until when this node announces `Stand.givesUp`.
   private var givesUpUntil: UInt64 = 0
+  /// Whether an operator has run `kvd recover` at this node.
+  private(set) var wasRecovered: Bool = false
   private var watch = JoinWatch()
   /// Nodes of this name that can't be verified.
   var outsiders = Outsiders()
@@ -185,8 +187,9 @@ package struct Discovery: Sendable {
     }
   }
 
-  /// An operator gives up the silent cluster or the files that this node waits for.
+  /// An operator gives up the silent cluster or the files that this node waits for, and the missing nodes.
   mutating func stopWaiting(_ now: UInt64) {
+    wasRecovered = true
     guard let holder = neighbours.silentHolder(now) else { return snapshots.force() }
     neighbours.forget(holder.cluster, deadline: now)
     (givesUpUntil, waiting.reason) = (now + settings.seekerSilence, nil)
@@ -286,7 +289,7 @@ package struct Discovery: Sendable {
       return .hearsay(other.address)
     }
     if let obstacle = snapshots.obstacle(now) { return obstacle }
-    if !watch.list.unresolved.isEmpty { return .names(watch.list.unresolved) }
+    if !watch.list.unresolved.isEmpty, !ignoresMissingNodes { return .names(watch.list.unresolved) }
     if !hasMajority(set, now) {
       let since = now - min(now, settings.seekerSilence)
       return .addresses(
@@ -295,7 +298,7 @@ package struct Discovery: Sendable {
     }
     let expect = seekers.reduce(UInt8(clamping: settings.expect)) { max($0, set.contains($1.id) ? $1.expect : 0) }
     let isEnough = set.count >= expect || set.count > expect / 2 && snapshots.continues(atLeast: expect, now)
-    guard isEnough else { return .nodes(heard: set.count, of: Int(expect)) }
+    guard isEnough || ignoresMissingNodes else { return .nodes(heard: set.count, of: Int(expect)) }
     guard now < joinListDeadline, !settings.has(.foundsInMinority) else { return nil }
     return snapshots.obstacle(now, silent: watch.silent(since: 0) { $0 != .none })
   }
@@ -303,7 +306,7 @@ package struct Discovery: Sendable {
   /// Whether these founders are at more than half of the addresses that `--join` lists and this node's own. Two
   /// foundings with the same list have a founder in common then, who promises to one of them.
   private func hasMajority(_ founders: [NodeID], _ now: UInt64) -> Bool {
-    if watch.list.isEmpty || settings.has(.foundsInMinority) { return true }
+    if watch.list.isEmpty || ignoresMissingNodes || settings.has(.foundsInMinority) { return true }
     let since = now - min(now, settings.seekerSilence)
     return 2 * watch.count(since: since, where: isCounted(founders)) > watch.count
   }

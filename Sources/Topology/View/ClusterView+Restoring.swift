@@ -20,6 +20,9 @@ extension ClusterView {
   /// What the cluster waits for that `kvd recover` can go on without; nil if there is no such thing.
   package var awaitedData: String? {
     if let waiting, waiting.concernsData { return waiting.sentence }
+    if let waiting, waiting.concernsMissingNodes, snapshots.best > .none {
+      return waiting.sentence + " If the others are permanently lost, run kvd recover to continue without them."
+    }
     if isUnexpectedlyAlone, topology?.requiresDirectories == true {
       return
         "This node refuses synced writes, because it is alone although --expect is above 1: start another node, or "

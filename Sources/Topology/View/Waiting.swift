@@ -47,6 +47,14 @@ package enum Waiting: Equatable, Sendable {
     }
   }
 
+  /// Whether too few nodes are present for `--expect` or `--join`.
+  var concernsMissingNodes: Bool {
+    switch self {
+    case .names, .addresses, .nodes: true
+    default: false
+    }
+  }
+
   /// What is the matter, and what the operator can do about it.
   package var sentence: String {
     switch self {
