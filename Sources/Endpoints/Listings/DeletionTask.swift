@@ -34,7 +34,6 @@ final class DeletionTask: RangeClient {
   /// The deletions that one task has in flight, and the tasks of one core.
   private static var window: Int { 128 }
   private static var maximumTasks: Int { 128 }
-  private static var pollInterval: UInt64 { 2_000_000 }
 
   init(_ request: DeletionRequest, _ context: inout some TaskHost) throws(Problem) {
     guard context.cluster.permits(.rangeQueries) else { throw .needs(.rangeQueries) }
@@ -64,18 +63,11 @@ final class DeletionTask: RangeClient {
     context.state.deletions += 1
     context.tasks.add(self)
     context.tasks.wake(id)
-    // It must not delete what the client's next requests write.
-    if case .http(let client, _) = replyTo { context.setHeld(true, client) }
   }
 
   func resume(_ context: inout some TaskHost) {
     if let reader { return handle(reader.resume(self, &context), &context) }
     guard failure == nil else { return finish(&context) }
-    // The client's earlier requests come first.
-    if case .http(let client, _) = replyTo, context.connections.find(client)?.pointee.output.gaps ?? 0 > 1 {
-      let now: UInt64 = context.monotonic
-      return context.tasks.retry(id, within: Self.pollInterval, now: now)
-    }
     guard offset == page.records.count else { return deleteKeys(&context) }
     guard request.step < steps.count, listed < request.limit else {
       return barrier?.isSubmitted == false ? submitBarrier(&context) : finish(&context)
@@ -198,6 +190,5 @@ final class DeletionTask: RangeClient {
       }
     }
     context.finish(replyTo, result, pin: .none)
-    if case .http(let client, _) = replyTo { context.setHeld(false, client) }
   }
 }

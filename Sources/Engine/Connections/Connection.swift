@@ -66,6 +66,8 @@ package struct Connection {
   package var isBulk: Bool = false
   /// Whether its last slice left many operations pending; see `BurstLimit`.
   var isBursty: Bool = false
+  /// The scope of its pending HTTP requests that span partitions. It is stale once `output` has no gaps.
+  var barrier: RequestScope?
   /// Monotonic milliseconds: the last byte received or taken by the client, and the start of the current phase.
   var activity: UInt64
   var pendingWrites: PendingWrites = PendingWrites()

@@ -114,15 +114,16 @@ extension Core {
         if used > 0, connections.park(connection, unparsed: count &- used, shard) { break }
         capacity = 0
       }
+      let hasBarrier: Bool = connection.checkBarrier()
       // Plain requests only join the batch, so the checks above hold until it is full.
-      while shard.cluster.gate == .open, connection.pointee.mayMatchTemplate {
+      while !hasBarrier, shard.cluster.gate == .open, connection.pointee.mayMatchTemplate {
         let taken: Int = receivePlain(connection, bytes + used, count &- used)
         guard taken > 0 else { break }
         connection.pointee.templateMisses = 0
         used = used &+ taken
         if used >= count || requests.count >= capacity || connections.isShortOfChunks { continue parsing }
       }
-      if bytes[used] == UInt8(ascii: "P"), shard.cluster.gate == .open {
+      if bytes[used] == UInt8(ascii: "P"), !hasBarrier, shard.cluster.gate == .open {
         let taken = receiveAppend(connection, bytes + used, count &- used)
         if taken > 0 {
           used = used &+ taken
@@ -145,6 +146,14 @@ extension Core {
       if shard.cluster.gate != .open && mustWaitForCluster(requests.head, bytes + used) {
         connections.block(connection, &shard)
         break
+      }
+      if hasBarrier || requests.head.pointee.maySpanPartitions(bytes + used) {
+        let scope: RequestScope = requests.head.pointee.scope(bytes + used, endpointTable)
+        if scope.isSpanning { runBatch() }
+        guard connection.admits(scope) else {
+          connections.block(connection, &shard)
+          break
+        }
       }
       if connection.pointee.mobility != .pinned, requests.head.pointee.isHeavy(bytes + used),
         connections.mustLeave(connection, &shard)

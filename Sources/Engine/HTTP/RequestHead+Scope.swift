@@ -1,0 +1,26 @@
+import Basics
+import ServerWire
+import Wire
+
+extension RequestHead {
+  /// False for most requests for keys, at the cost of one comparison.
+  @inline(__always)
+  func maySpanPartitions(_ bytes: UnsafePointer<UInt8>) -> Bool {
+    path.count > 4 && bytes[Int(path.offset) &+ 1] == UInt8(ascii: "v")
+  }
+
+  /// What the request may read or change.
+  @inline(never)
+  func scope(_ bytes: UnsafePointer<UInt8>, _ endpoints: EndpointTable) -> RequestScope {
+    let isRead: Bool = method == .get || method == .head
+    switch Resource.route(UnsafeRawBufferPointer(start: bytes, slice: path), endpoints) {
+    case .key: return isRead && !hasQuery ? .keyRead : .keys
+    case .map where isRead: return asksForJob(bytes) ? .keys : .spanningRead
+    case .map: return method == .put || method == .patch || method == .delete ? .spanningWrite : .keys
+    // The operations of a batch are ordered one by one.
+    case .endpoint(let endpoint) where endpoint.pointee.concernsKeys && endpoint.pointee.route != .batch:
+      return isRead ? .spanningRead : method == .post ? .spanningWrite : .keys
+    default: return .keys
+    }
+  }
+}
