@@ -53,6 +53,7 @@ extension Store {
     let isPlenty = countedPages * 2 < limitPages
     cleaningFactor = isPlenty ? 2 : 3
     toleratedDead = isPlenty ? mostToleratedDead : Store.leastSegment
+    if evicts { updateIsEvicting() }
     let isOverQuota = !policies.isEmpty && enforcePolicies(time: now)
     let isIndexing: Bool = now >= ordered.deadline && maintainIndexes(now: now)
     return needsMaintenance(now) && work(now: now, budget: budget) || isOverQuota || isIndexing

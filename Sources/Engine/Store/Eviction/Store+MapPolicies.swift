@@ -110,7 +110,6 @@ extension Store {
   /// Evicts from maps that exceed their quota. Returns whether more work waits.
   @inline(never)
   mutating func enforcePolicies(time: UInt64) -> Bool {
-    updateIsEvicting()
     guard !isPassive else { return false }
     if policies.areLimitsStale { updateLimits() }
     var steps: Int = min(1024, 16 + exchange(&policies.growth, with: 0) / 64)
