@@ -100,6 +100,7 @@ import Testing
           #expect(section.granted == Revision(partition: five, epoch: Epoch(3), offset: Offset(45)))
         case .reads: #expect((0..<section.tagCount).map(section.tag) == [3, 5, 8, 8])
         case .open: #expect(section.length == 16)
+        case .delta: Issue.record("no delta was written")
         }
       }
       #expect(
