@@ -38,7 +38,7 @@ private final class Side {
       case .committed(let partition): committed.append(partition)
       case .ownerChanged(let partition): changedOwners.append(partition)
       case .ownersChanged: break
-      case .longRecord, .granted, .invalidated, .journal: Issue.record("an event that nothing here should cause")
+      case .longRecord, .granted, .invalidated, .journal, .delta: Issue.record("nothing here should cause this event")
       }
     }
   }
