@@ -116,7 +116,10 @@ struct PageAllocator: ~Copyable {
       start = min(start, (frontier &+ Self.grain &- 1) & ~(Self.grain &- 1))
       count = min(preferred, pageCount &- start)
     }
-    return take(start, count: count)
+    guard start &+ count > frontier, !recent.isEmpty else { return take(start, count: count) }
+    // Runs of other sizes must not lie unused while new memory is touched.
+    flushRecent()
+    return allocate(atLeast: minimum, preferring: preferred)
   }
 
   /// From now on, allocations fill unaligned holes too, which takes more time.

@@ -7,7 +7,7 @@ struct RecentRuns: ~Copyable {
   private var pageCount: Int = 0
 
   /// The most pages in all stacks: 1.25 MiB.
-  static var pageLimit: Int { 2560 }
+  private static var pageLimit: Int { 2560 }
   /// The most pages in one stack: 256 KiB, which is what cleaning frees in a turn.
   private static var pagesPerSize: Int { 512 }
   private static var depth: Int { 128 }
@@ -20,6 +20,8 @@ struct RecentRuns: ~Copyable {
     stacks.deallocate()
     heights.deallocate()
   }
+
+  var isEmpty: Bool { pageCount == 0 }
 
   /// Whether there is a stack for runs of this many pages.
   @inline(__always)
@@ -41,7 +43,7 @@ struct RecentRuns: ~Copyable {
 
   /// Removes one of the longest runs.
   mutating func popAny() -> Range<Int>? {
-    guard pageCount > 0, let stack: Int = (0..<Self.sizes).last(where: { heights[$0] > 0 }) else { return nil }
+    guard !isEmpty, let stack: Int = (0..<Self.sizes).last(where: { heights[$0] > 0 }) else { return nil }
     return take(Self.count(in: stack))
   }
 
