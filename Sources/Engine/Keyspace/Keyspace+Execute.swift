@@ -122,6 +122,12 @@ extension Keyspace {
       if shard.configuration.mutation == .ignoresSessionFloors, first.end == .max { return nil }
       if shard.configuration.mutation == .repeatsMessages, operation.pointee.kind == .appendMessage { return nil }
     #endif
+    // The fingerprint doesn't cover `split`, which adds the last position to the result.
+    if operation.pointee.kind == .appendMessage, first.result.status == .created,
+      (first.result.value.count > 8) != (operation.pointee.options.range?.count == 1)
+    {
+      return OperationResult(.keyReused)
+    }
     let hasLapsed = hasLapsed(
       first.result, operation, written: first.end - UInt64(shard.limits.idempotencyWindow), &shard)
     var result = hasLapsed ? OperationResult(.lapsed) : first.result
