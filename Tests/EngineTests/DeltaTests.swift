@@ -6,6 +6,18 @@ import Testing
 
 @Suite("Records that are replicated as deltas")
 struct DeltaTests {
+  @Test("a value that is retained for a late record is taken once, and the oldest go first")
+  func retained() {
+    var retained = RetainedValues()
+    let revisions = (1...4).map { Revision(partition: PartitionID(0), epoch: Epoch(1), offset: Offset($0)) }
+    for (index, revision) in revisions.enumerated() {
+      bytes(600_000, index).withUnsafeBytes { retained.insert($0, for: revision) }
+    }
+    retained.remove { $0 == revisions[1] }
+    let taken = (revisions + revisions).map { retained.take($0) }
+    #expect(taken == [nil, nil, bytes(600_000, 2), bytes(600_000, 3), nil, nil, nil, nil])
+  }
+
   @Test("a replica whose base is damaged gets the whole record at once", arguments: [1, 2])
   func damagedBase(cores: Int) {
     let cluster = TestCluster(3, cores: cores, factor: 3, owner: 0)

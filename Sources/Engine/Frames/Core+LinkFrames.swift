@@ -204,6 +204,11 @@ extension Core {
       answerWhenHeld(entry.token, result)
     } else if answer.pointee.kind.isWrite && !result.status.isError && result.hasRevision {
       guard result.revision.partition == answer.pointee.partition else { return false }
+      if answer.pointee.kind == .put, case let value = request.value(at: reply.index),
+        DeltaTable.valueCounts.contains(value.count)
+      {
+        replicator.retain(value, for: result.revision, shard)
+      }
       answerWhenCopied(entry.token, result)
     } else if entry.renewal == 0 || !renewPoll(entry, of: request, after: result) {
       complete(entry.token, result)

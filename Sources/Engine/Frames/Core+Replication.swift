@@ -53,9 +53,6 @@ extension Core {
     {
       return operations.giveLater(token, due: monotonic + Replicator.deferral)
     }
-    if pending.pointee.grantee != .max, replicator.flushRelayedDeltas(to: pending.pointee.grantee, &shard) {
-      return replicator.events.append(.durable(token))  // behind that frame
-    }
     concernMet(token)
   }
 
@@ -179,10 +176,7 @@ extension Core {
       peer.pointee.session > 0
     else { return false }
     let bytes: Int = operation.pointee.body.count &+ (operation.pointee.staged?.filled ?? 0)
-    // On another connection, the reply could overtake the record.
-    if DeltaTable.valueCounts.contains(bytes), operation.pointee.kind == .put,
-      link(to: Int(slot))?.pointee.connection == id
-    {
+    if DeltaTable.valueCounts.contains(bytes), operation.pointee.kind == .put {
       let base: Delta.Base = .relayed(
         session: peer.pointee.session, request: peer.pointee.pending[request].id, index: element.index)
       replicator.noteRelayed(base, bytes: bytes, result.revision, by: slot, shard)

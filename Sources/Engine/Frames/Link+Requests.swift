@@ -28,8 +28,7 @@ extension UnsafeMutablePointer where Pointee == Link {
     guard case .relayed(pointee.session, let id, let index) = base,
       let request: UnsafeMutablePointer<LinkFrame> = frame(id), index < request.pointee.count
     else { return nil }
-    if request.pointee.isLong { return request.pointee.value }
-    return OperationView(request.pointee.base + Int(request.pointee.entries[Int(index)].offset)).record.value
+    return request.value(at: Int(index))
   }
 
   /// An operation whose value follows its frame: a staged value is sent from where it is, another is copied once.
@@ -60,6 +59,12 @@ extension UnsafeMutablePointer where Pointee == Link {
 }
 
 extension UnsafeMutablePointer where Pointee == LinkFrame {
+  /// The value of one of its operations.
+  @inline(__always)
+  func value(at index: Int) -> UnsafeRawBufferPointer {
+    pointee.isLong ? pointee.value : OperationView(pointee.base + Int(pointee.entries[index].offset)).record.value
+  }
+
   /// Makes bytes of a frame the tail of a chunk.
   func lend(
     _ bytes: UnsafeRawBufferPointer, _ chunk: UnsafeMutablePointer<Chunk>,

@@ -61,6 +61,35 @@ struct DeltaWindow {
   @inline(__always) mutating func expire(now: UInt64) { if !isEmpty, now >= deadline { self = DeltaWindow() } }
 }
 
+/// Relayed values whose reply has come before their record, as it can if two nodes have two connections. The record
+/// may be a delta that needs the value. This is a cache too: without the value, the stream restarts.
+struct RetainedValues {
+  private var entries: ArraySlice<(revision: Revision, value: [UInt8])> = []
+  private var bytes: Int = 0
+
+  private static var capacity: Int { 2 * DeltaTable.valueCounts.upperBound }
+
+  mutating func insert(_ value: UnsafeRawBufferPointer, for revision: Revision) {
+    entries.append((revision, Array(value)))
+    bytes += value.count
+    while bytes > Self.capacity { bytes -= entries.removeFirst().value.count }
+  }
+
+  /// Removes and returns the value of a record.
+  mutating func take(_ revision: Revision) -> [UInt8]? {
+    guard let index: Int = entries.firstIndex(where: { $0.revision == revision }) else { return nil }
+    bytes -= entries[index].value.count
+    return index == entries.startIndex ? entries.removeFirst().value : entries.remove(at: index).value
+  }
+
+  /// Frees the values whose records have arrived whole.
+  mutating func remove(where hasArrived: (Revision) -> Bool) {
+    guard bytes > 0 else { return }
+    entries = entries.filter { !hasArrived($0.revision) }[...]
+    bytes = entries.reduce(0) { $0 + $1.value.count }
+  }
+}
+
 extension Delta {
   /// The common prefix and suffix of a record's value and of the value that it replaces.
   init(from old: RecordView, to new: RecordView) {

@@ -26,8 +26,6 @@ struct ReplicationPeer {
   /// What of that is under way.
   var pace = CatchUpPace()
   var deltas: DeltaWindow = DeltaWindow()
-  /// Whether the frame that is being written refers to a value that this member has relayed.
-  var hasRelayedDelta: Bool = false
   /// Whether such followers wait for room or credit.
   var hasBehind = false
   /// Whether the frame that is being written must leave when this turn ends, and until when it is kept at most if it
@@ -137,6 +135,7 @@ struct ReplicationState: ~Copyable {
   var deaf: Set<UInt16> = []
   var ledger = LossLedger()
   var deltas: DeltaTable = DeltaTable()
+  var retained: RetainedValues = RetainedValues()
   /// Copies that are to be dropped, and when they are reviewed next (monotonic nanoseconds).
   var surplus = SurplusCopies()
   var nextReview: UInt64 = 0

@@ -29,12 +29,14 @@ extension Replicator {
         revision: revision, delta: Delta(base: base, prefix: bytes, suffix: 0), holder: (slot, shard.monotonic)))
   }
 
-  /// Sends the member's frame if it refers to relayed values, which a reply would free. Returns whether it did.
-  mutating func flushRelayedDeltas(to slot: MemberSlot, _ shard: inout Shard) -> Bool {
-    guard Int(slot) < slotCount, state.peers[Int(slot)]?.pointee.hasRelayedDelta == true, hasFrame(for: Int(slot))
-    else { return false }
-    sendFrame(to: Int(slot), &shard)
-    return true
+  /// Keeps the value of a relayed put that has its reply, if this core's copy has yet to get the record.
+  @inline(never)
+  mutating func retain(_ value: UnsafeRawBufferPointer, for revision: Revision, _ shard: borrowing Shard) {
+    let partition: Int = Int(revision.partition.rawValue)
+    guard shard.isReplicated, shard.partitions.contains(partition), shard.cluster.routes.table[partition].isReadable,
+      shard.cluster.permits(.deltas), !shard.hasReached(revision)
+    else { return }
+    state.retained.insert(value, for: revision)
   }
 
   /// Returns false, and sends nothing, if the follower needs the whole record.
@@ -57,7 +59,6 @@ extension Replicator {
     peer.pointee.writer.pointee.append(
       record, as: entry.delta, from: first, id, owner.pointee.epoch, stream: owner.pointee.followers[index].stream,
       committed: state[part].replica.committed, isAwaited: isAwaited || isLarge)
-    if entry.holder != nil { peer.pointee.hasRelayedDelta = true }
     if isLarge { peer.pointee.deltas.add(record, of: part, now: shard.monotonic) }
     shard.metrics.count(.deltas)
     return true
@@ -74,6 +75,11 @@ extension Replicator {
       let message: ReplicationMessage = .append(first: section.offset, end: section.offset.previous, committed: .none)
       _ = receive(message, section.epoch, section.stream, slot, part, &shard)
       return
+    }
+    if relayed == nil, case .relayed = change.delta.base,
+      let retained: [UInt8] = state.retained.take(record.revision(in: id))
+    {
+      return retained.withUnsafeBytes { apply(change, relayed: $0, from: slot, &shard) }
     }
     guard let value: SplicedValue = rebuild(change, relayed: relayed, shard) else {
       shard.metrics.count(.failedDeltas)

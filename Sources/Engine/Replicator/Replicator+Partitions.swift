@@ -230,6 +230,7 @@ extension Replicator {
       for case let peer? in state.peers where peer.pointee.isShort { shard.noteFull(peer.pointee.node) }
     }
     tickCaches(&shard)
+    state.retained.remove { shard.hasReached($0) }
     reportSync(&shard)
     dropReleasedCopies(&shard, &results)
     if shard.monotonic >= state.nextReview, let own = state.slot {

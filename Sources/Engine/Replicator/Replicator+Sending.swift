@@ -349,7 +349,6 @@ extension Replicator {
     guard let peer = state.peers[slot], !peer.pointee.writer.pointee.isEmpty else { return }
     let writer = peer.pointee.writer
     peer.pointee.unsent? += writer.pointee.count
-    peer.pointee.hasRelayedDelta = false
     events.append(
       .frame(
         MemberSlot(slot), page: writer.pointee.base, length: writer.pointee.count, sections: writer.pointee.sections))
