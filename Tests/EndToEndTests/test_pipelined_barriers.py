@@ -34,11 +34,13 @@ def test_a_listing_has_exactly_the_keys_that_were_put_before_it(nodes, map_path,
     assert [size(each.json()) for each in responses[2::3]] == list(range(1, ROUNDS + 1))
 
 
-def test_a_listing_of_logs_has_exactly_the_logs_that_were_created_before_it(nodes, space):
+def test_a_listing_of_logs_has_exactly_the_logs_that_were_created_before_it(start, space):
+    # On one node, since a replica lists a log only once it has heard that its first message is committed.
+    node = start("--cores", "4")
     listing = request("GET", f"/v1/logs?prefix={space}-")
     appends = [request("POST", f"/v1/logs/{space}-{number}", b"m") for number in range(ROUNDS)]
     requests = [each for append in appends for each in (append, listing)]
-    assert [len(each.json()["logs"]) for each in pipeline(nodes[0], requests)[1::2]] == list(range(1, ROUNDS + 1))
+    assert [len(each.json()["logs"]) for each in pipeline(node, requests)[1::2]] == list(range(1, ROUNDS + 1))
 
 
 def test_writes_follow_a_change_of_the_mode(nodes, map_path):

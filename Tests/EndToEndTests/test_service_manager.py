@@ -48,9 +48,7 @@ def test_the_status_says_what_a_node_waits_for(start, manager):
     options = ["--cluster", own_cluster(), "--expect", "2"]
     start(*options, is_ready=False, environment=manager.environment)
     lines = manager.until("READY=1")
-    # The node may already be waiting at its first report, and then needs no extension.
-    assert lines[0] == "READY=1" or lines[:2] == [EXTENSION, "STATUS=Starting"]
-    assert "--expect" in lines[-1]
+    assert lines[0] == EXTENSION and "--expect" in lines[-2]
     start(*options)
     assert EXTENSION not in manager.until("STATUS=Running")
 

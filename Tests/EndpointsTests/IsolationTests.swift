@@ -57,7 +57,8 @@ struct IsolationTests {
       let answers = client.takeAnswers()
       #expect(answers.map(\.status) == [200, 200])
       let results = answers[0].text.split(separator: "}" as Character)
-      #expect(results[5000].hasPrefix(#",{"status":400,"detail":"The key is empty"#) && results.last == "]\n")
+      #expect(results[5000].hasPrefix(#",{"status":400,"code":"invalid","detail":"The key is empty"#))
+      #expect(results.last == "]\n")
       #expect((0..<2500).allSatisfy { results[2 * $0 + 1].hasSuffix("\"\(value)\($0)\"") })
     }
     node.checkAtRest()

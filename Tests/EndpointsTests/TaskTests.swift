@@ -128,7 +128,7 @@ struct TaskTests {
     #expect(early == 0 && elements == 1)
     context.give(OperationResult(Problem(.conflict, "x")), to: 0)
     let bodies = context.responses.map(\.body)
-    #expect(bodies == [#"[{"status":409,"detail":"x"},{"status":204}]"# + "\n"])
+    #expect(bodies == [#"[{"status":409,"code":"conflict","detail":"x"},{"status":204}]"# + "\n"])
     let (left, collected) = (context.tasks.all.count, context.connections.collectedBytes)
     #expect(left == 0 && collected == 0)
   }

@@ -174,11 +174,11 @@ struct CoreReturnTests {
     cluster.settle()
     let client = cluster.nodes[0].connect()
     for round in 0..<2 {
-      for number in 0..<30 { client.send(request("PUT", "/k\(number)", [], bytes(9_000, round))) }
+      for number in 0..<30 { client.send(request("PUT", "/k\(number)", [], bytes(400, round))) }
       cluster.settle()
     }
     #expect(client.takeAnswers().map(\.status) == Array(repeating: 201, count: 30) + Array(repeating: 200, count: 30))
-    #expect(cluster.nodes.allSatisfy { $0.cores[0].shard.store.victimBytes > 0 })
+    #expect(cluster.nodes.map { $0.cores[0].shard.store.victimBytes }.allSatisfy { $0 > 0 })
     cluster.advance(1_000)
     #expect(cluster.nodes.allSatisfy { $0.cores[0].shard.store.victimBytes == 0 })
     let settled = cluster.nodes.map { $0.cores[0].replicator.state.parts![5].owner?.isSettled(last: .none) }
