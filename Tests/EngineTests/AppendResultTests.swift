@@ -33,9 +33,10 @@ struct AppendResultTests {
 
   @Test("a result from before 0.4.0 gives its position until the log is deleted, and then a conflict")
   func resultWithoutReceipt() throws {
-    let node = TestNode(cores: 1)
-    let first = append(node).text
-    try copyResult(from: node, to: node, withReceipt: false)
+    let (source, node) = (TestNode(cores: 1), TestNode(cores: 1))
+    let first = append(source).text
+    #expect(node.ask("POST", "/v1/logs/orders", body: "m").text == first)
+    try copyResult(from: source, to: node, withReceipt: false)
     #expect(append(node).text == first)
     #expect(node.ask("DELETE", "/v1/logs/orders").status == 204)
     #expect(append(node).status == 409)

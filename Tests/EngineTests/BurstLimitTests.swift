@@ -7,7 +7,7 @@ import Testing
   func pauses() {
     var limit = BurstLimit()
     let steps: [(pending: Int, milliseconds: UInt64)] = [
-      (700, 0), (900, 0), (600, 1), (900, 2), (900, 11), (900, 12), (1600, 13), (0, 14), (900, 15),
+      (525, 0), (675, 0), (450, 1), (675, 2), (675, 11), (675, 12), (1200, 13), (0, 14), (675, 15),
     ]
     let states = steps.map { step in
       limit.update(pending: step.pending, now: step.milliseconds * 1_000_000)
