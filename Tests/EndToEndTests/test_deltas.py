@@ -34,6 +34,8 @@ def test_edits_reach_all_copies_as_deltas(nodes, key, size):
 
 @pytest.mark.parametrize("size", [600, 20_000, 500_000])
 def test_a_relayed_value_is_not_sent_back(nodes, key, size):
+    # The first record of a partition's stream is always whole.
+    assert nodes[0].call("PUT", f"{key}?w=all", b"").status == 201
     before = total(nodes, "kvd_deltas_total")
     for node in nodes:
         value = os.urandom(size)
