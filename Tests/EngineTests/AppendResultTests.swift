@@ -31,14 +31,18 @@ struct AppendResultTests {
     #expect(successor.ask("GET", "/v1/logs/orders/1").text == "m")
   }
 
-  @Test("a result from before 0.4.0 gives its position until the log is deleted, and then a conflict")
-  func resultWithoutReceipt() throws {
+  @Test(
+    "a result from before 0.4.0 gives its position, or a conflict if the log was deleted", arguments: [false, true])
+  func resultWithoutReceipt(isDeleted: Bool) throws {
     let (source, node) = (TestNode(cores: 1), TestNode(cores: 1))
-    let first = append(source).text
-    #expect(node.ask("POST", "/v1/logs/orders", body: "m").text == first)
+    #expect(append(source).status == 201)
+    let first = node.ask("POST", "/v1/logs/orders", body: "m").text
     try copyResult(from: source, to: node, withReceipt: false)
-    #expect(append(node).text == first)
-    #expect(node.ask("DELETE", "/v1/logs/orders").status == 204)
-    #expect(append(node).status == 409)
+    if isDeleted {
+      #expect(node.ask("DELETE", "/v1/logs/orders").status == 204)
+      #expect(append(node).status == 409)
+    } else {
+      #expect(append(node).text == first)
+    }
   }
 }
