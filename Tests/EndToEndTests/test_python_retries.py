@@ -60,6 +60,37 @@ def test_a_burst_of_writes_is_bounded_and_applied_once(proxy, space, monkeypatch
     assert max(sequence for _, sequence, floor in session_keys(proxy) if floor == 1) < 2000
 
 
+def test_a_burst_of_bulk_writes_acknowledges_its_results_as_it_goes(proxy, space):
+    async def main():
+        async with kvd.AsyncClient(proxy.address, timeout=60) as kv:
+            await kv.map(space).get("a")
+            await asyncio.gather(*(kv.map(space).set_many({"a": 1, "b": 2}) for _ in range(500)))
+
+    asyncio.run(main())
+    floors = [floor for _, _, floor in session_keys(proxy)]
+    assert len(floors) == 500 and floors.count(1) < 100
+
+
+def test_bulk_writes_take_turns_and_do_not_delay_single_writes(connect, proxy, space, monkeypatch):
+    def write(name):
+        while len(served) < 4:
+            values.set_many({name: 1, "other": 2})
+            served.add(name)
+
+    monkeypatch.setattr("kvd._session.MAX_BATCHES", 1)
+    values, served = connect(proxy.address, timeout=20).map(space), set()
+    proxy.on_request = lambda data: b"" if b"/v1/batch" in data else data
+    writers = [background(write, name) for name in "abcd"]
+    until(lambda: session_keys(proxy), "a batch is sent")
+    assert values.increment("n") == 1
+    with pytest.raises(kvd.UnavailableError, match="earlier writes"):
+        values.set_many({"x": 1, "y": 2}, timeout=0.1)
+    proxy.restore()
+    proxy.disconnect()
+    for writer in writers:
+        writer.result(30)
+
+
 def test_writes_that_wait_have_ordinary_keys(connect, kv, proxy, space):
     background(kv.map(space).handle, "t", lambda request: None, concurrency=1)
     values = connect(proxy.address).map(space)

@@ -147,9 +147,21 @@ class Core:
 
     def write(self, call: Call) -> Op[Response]:
         """Sends a write with a session key."""
-        return self.in_session(call, 1, self.call)
+        return self._in_session(call, 1, self.call)
 
-    def in_session(self, call: Call, writes: int, send: Callable[[Call], Op[T]]) -> Op[T]:
+    def write_batch(self, call: Call, writes: int, send: Callable[[Call], Op[T]]) -> Op[T]:
+        """Sends a batch with a session key. It waits for its turn without one, or that would acknowledge nothing."""
+        if not self.is_idempotent:
+            return (yield from self._in_session(call, writes, send))
+        batches, ticket = self.session.batches, object()
+        try:
+            if not (yield from batches.enter(ticket, call.deadline, lambda: self.is_closed)):
+                raise self._give_up(False, "Too many earlier writes are unfinished.")
+            return (yield from self._in_session(call, writes, send))
+        finally:
+            batches.leave(ticket)
+
+    def _in_session(self, call: Call, writes: int, send: Callable[[Call], Op[T]]) -> Op[T]:
         """Gives a write of `writes` keys a session key, which is acknowledged after `send` has returned."""
         if not self.monitor.is_ready:
             yield from self.connect(call.deadline)

@@ -4,13 +4,16 @@ import itertools
 import os
 import struct
 import threading
+from collections.abc import Callable
 from time import monotonic
 
 from ._call import Call
-from ._effects import Waiters
+from ._effects import Op, Waiters
 
 # Unfinished writes with a session key. Further ones wait, which bounds the results that nodes keep for the client.
 MAX_UNFINISHED = 4096
+# The same for batches, which have a result for each of up to 256 keys.
+MAX_BATCHES = 32
 # Nodes before 0.4.0 are only sure to remember the last 256 results of a partition. With them, a write starts only
 # if fewer than this many have started since the oldest unfinished one.
 LEGACY_WINDOW = 128
@@ -22,11 +25,49 @@ MAX_SEQUENCE = 0xFFFF0000
 _pack = struct.Struct(">II").pack
 
 
+class BatchLine:
+    """Lets the oldest `MAX_BATCHES` batches proceed. A caller that writes in a loop cannot overtake the others."""
+
+    def __init__(self) -> None:
+        self._pid, self._lock = os.getpid(), threading.RLock()
+        # The deadline and the sleeping operation of each batch, in order of arrival.
+        self._tickets: dict[object, tuple[float, Waiters]] = {}
+
+    def enter(self, ticket: object, deadline: float, is_closed: Callable[[], bool]) -> Op[bool]:
+        """Returns whether the batch may proceed. In any case, `leave` must follow."""
+        def is_over() -> bool:
+            return len(self._tickets) <= MAX_BATCHES or ticket in self._front() or is_closed()
+
+        with self._lock:
+            self._tickets[ticket] = deadline, (waiters := Waiters())
+        while not is_over() and (now := monotonic()) < deadline:
+            yield from waiters.wait(min(deadline - now, 2), is_over)
+            for other, (due, _) in self._front().items():
+                # A KeyboardInterrupt or a stopped event loop may have left it behind.
+                if due < now:
+                    self.leave(other)
+        return is_over()
+
+    def leave(self, ticket: object) -> None:
+        # The child of a fork finalizes the calls of its parent's threads, one of which may have held the lock.
+        if self._pid != os.getpid():
+            return
+        with self._lock:
+            self._tickets.pop(ticket, None)
+        for _, waiters in self._front().values():
+            waiters.wake_one()
+
+    def _front(self) -> dict[object, tuple[float, Waiters]]:
+        with self._lock:
+            return dict(itertools.islice(self._tickets.items(), MAX_BATCHES))
+
+
 class Session:
     """Only `begin` takes the lock: the child of a fork may end writes of its parent's threads."""
 
     def __init__(self) -> None:
         self.waiters = Waiters()
+        self.batches = BatchLine()
         self._lock = threading.RLock()
         # The deadlines of the unfinished writes, by sequence number.
         self._unfinished: dict[int, float] = {}
