@@ -35,18 +35,38 @@ def test_a_write_acknowledges_all_before_the_oldest_unfinished_one(connect, prox
         (1, 1), (2, 2), *((sequence, 3) for sequence in range(3, 304)), (304, 304)]
 
 
-def test_a_stuck_write_with_a_long_timeout_is_left_in_its_session(connect, proxy, space, monkeypatch):
-    monkeypatch.setattr("kvd._session.MAX_UNFINISHED", 10)
-    monkeypatch.setattr("kvd._session.STUCK_TIME", 0)
-    values = connect(proxy.address, timeout=600).map(space)
-    proxy.on_request = lambda data: b"" if b"by=1000" in data else data
-    hanging = background(values.increment, "n", 1000)
-    until(lambda: session_keys(proxy), "the write is sent")
-    until(lambda: values.increment("n") and len({key[0] for key in session_keys(proxy)}) == 2, "a new session", every=0)
-    count = values.get("n")
-    proxy.restore()
-    proxy.disconnect()
-    assert hanging.result(10) == count + 1000
+def test_a_stuck_write_does_not_fill_the_memory_of_a_node_with_later_results(connect, start):
+    with Proxy(start("--cores", "1", "--evict", "lru", memory="64MiB")) as proxy:
+        values = connect(proxy.address, timeout=25).map("cache")
+        for number in range(70):
+            values.set_many({f"{number}-{index}": "x" * 1000 for index in range(1000)})
+        proxy.on_request = lambda data: b"" if b"by=1000" in data else data
+        hanging = background(values.increment, "n", 1000)
+        until(lambda: b"by=1000" in b"".join(proxy.requests[-5:]), "the write is sent")
+        for _ in range(150):
+            values.set_many(dict.fromkeys(map(str, range(1000)), 1), timeout=5)
+        proxy.restore()
+        proxy.disconnect()
+        assert hanging.result(10) == 1000
+
+
+def test_a_session_is_left_to_a_stuck_write_and_used_again_later(connect, proxy, space, monkeypatch):
+    monkeypatch.setattr("kvd._session.MAX_LAG", 10)
+    monkeypatch.setattr("kvd._session.LEGACY_WINDOW", 1)
+    values = connect(proxy.address, timeout=20).map(space)
+    for number in range(1, 5):
+        start = len(session_keys(proxy))
+        proxy.on_response = lambda data: b"" if re.search(rb"\r\n\r\n\d000$", data) else data
+        hanging = background(values.increment, "stuck", 1000)
+        until(lambda start=start: len(session_keys(proxy)) > start, "it is sent")
+        for _ in range(30):
+            values.increment("n")
+        proxy.restore()
+        proxy.disconnect()
+        assert hanging.result(10) == number * 1000
+    keys = session_keys(proxy)
+    assert values.get("n") == 120 and len({name for name, _, _ in keys}) == 2
+    assert max(sequence - floor for _, sequence, floor in keys) <= 10
 
 
 def test_a_burst_of_writes_is_bounded_and_applied_once(proxy, space, monkeypatch):

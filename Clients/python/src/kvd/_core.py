@@ -179,7 +179,7 @@ class Core:
         """Adds a session key to the call, and returns its sequence number. Returns 0 if that is not possible now."""
         if not self.is_idempotent or not self.monitor.is_ready:
             return 0
-        return self.session.begin(call, writes if self.cluster.version < TIMED_RESULTS_VERSION else 0)
+        return self.session.begin(call, writes, self.cluster.version < TIMED_RESULTS_VERSION)
 
     def _await_session(self, call: Call, writes: int) -> Op[int]:
         waiters, is_legacy = self.session.waiters, self.cluster.version < TIMED_RESULTS_VERSION

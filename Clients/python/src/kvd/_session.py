@@ -17,10 +17,8 @@ MAX_BATCHES = 32
 # Nodes before 0.4.0 are only sure to remember the last 256 results of a partition. With them, a write starts only
 # if fewer than this many have started since the oldest unfinished one.
 LEGACY_WINDOW = 128
-# Seconds for which nodes keep a result that is not acknowledged.
-RETENTION = 30.0
-# Seconds after which a write that holds back the floor counts as stuck.
-STUCK_TIME = 1.0
+# Nodes keep all results above the floor. Once a slow write holds back this many, later ones use another session.
+MAX_LAG = 16384
 MAX_SEQUENCE = 0xFFFF0000
 _pack = struct.Struct(">II").pack
 
@@ -74,34 +72,49 @@ class Session:
         self._next = 1
         self._ordinary_prefix = os.urandom(12).hex()
         self._ordinary_numbers = itertools.count()
+        # The name and base of each session that was left, and the sequence numbers that it may not have finished.
+        self._left: list[tuple[str, int, range]] = []
         self._restart()
 
     def _restart(self) -> None:
         """Starts a new session. Unfinished writes keep their keys, and nothing acknowledges them."""
         self._prefix = "Idempotency-Key: kvd~" + os.urandom(6).hex()
-        self._base, self._floor, self._advanced_at = self._next - 1, self._next, monotonic()
+        self._base, self._floor = self._next - 1, self._next
+
+    def _switch(self, now: float) -> None:
+        """Leaves the session to its unfinished writes. Resuming an earlier one acknowledges the results of that."""
+        unfinished = [sequence for sequence, deadline in self._unfinished.copy().items() if deadline >= now]
+        current = self._prefix, self._base, range(self._floor, self._next)
+        for index, (prefix, base, numbers) in enumerate(self._left):
+            if not any(sequence in numbers for sequence in unfinished):
+                del self._left[index]
+                self._prefix, self._base, self._floor = prefix, base, self._next
+                break
+        else:
+            self._restart()
+        self._left.append(current)
 
     def ordinary_key(self) -> str:
         """Returns the header for a write that may wait for long, or be applied after its response."""
         return f"Idempotency-Key: {self._ordinary_prefix}{next(self._ordinary_numbers)}\r\n"
 
-    def begin(self, call: Call, legacy_writes: int) -> int:
+    def begin(self, call: Call, writes: int, is_legacy: bool) -> int:
         """Adds the key to the call. Returns a sequence number for `end`, or 0 if the write has to wait.
 
-        `legacy_writes` is the number of its keys if `LEGACY_WINDOW` applies, and otherwise 0.
+        It takes a number for each of its `writes` keys. `is_legacy` is whether `LEGACY_WINDOW` applies.
         """
         with self._lock:
             unfinished = self._unfinished
             if not unfinished:
                 self._floor = self._next
-            elif (legacy_writes or self._floor not in unfinished or self._next - self._floor > LEGACY_WINDOW) \
-                    and not self._has_capacity(legacy_writes):
+            elif (is_legacy or self._floor not in unfinished or self._next - self._floor > LEGACY_WINDOW) \
+                    and not self._has_capacity(writes, is_legacy):
                 return 0
             if self._next - self._base > MAX_SEQUENCE:
                 self._restart()
             sequence = self._next
             unfinished[sequence] = call.deadline
-            self._next = sequence + (legacy_writes or 1)
+            self._next = sequence + writes
             call.headers += f"{self._prefix}{_pack(sequence - self._base, self._floor - self._base).hex()}\r\n"
             return sequence
 
@@ -110,18 +123,15 @@ class Session:
         if self.waiters:
             self.waiters.wake_one()
 
-    def _has_capacity(self, legacy_writes: int) -> bool:
+    def _has_capacity(self, writes: int, is_legacy: bool) -> bool:
         unfinished, floor, now = self._unfinished, self._floor, monotonic()
         # A write is not retried after its deadline. That also removes one that a KeyboardInterrupt has left behind.
         while floor < self._next and unfinished.get(floor, 0) < now:
             unfinished.pop(floor, None)
             floor += 1
-        if floor != self._floor:
-            self._floor, self._advanced_at = floor, now
-        if legacy_writes:
-            return floor == self._next or self._next + legacy_writes - floor <= LEGACY_WINDOW
-        if now > self._advanced_at + STUCK_TIME and self._next - floor > MAX_UNFINISHED \
-                and unfinished.get(floor, 0) > now + RETENTION:
-            # Otherwise nodes would keep all later results until that write's deadline.
-            self._restart()
+        self._floor = floor
+        if is_legacy:
+            return floor == self._next or self._next + writes - floor <= LEGACY_WINDOW
+        if self._next - floor > MAX_LAG:
+            self._switch(now)
         return len(unfinished) < MAX_UNFINISHED
