@@ -4,7 +4,10 @@ import asyncio
 import enum
 import inspect
 import os
+import signal
 import socket
+import subprocess
+import sys
 import threading
 from collections.abc import AsyncGenerator, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -14,7 +17,7 @@ import pytest
 import kvd
 import kvd.testing
 from kvd._clock import uptime
-from node import BINARY, lasts, until
+from node import BINARY, ROOT, lasts, until
 from python_client import Proxy, address, background
 
 
@@ -224,6 +227,24 @@ def test_test_servers_are_private_and_stop(monkeypatch, tmp_path):
         kvd.testing.Server(options=["--wrong"])
     with pytest.raises(FileNotFoundError, match="KVD_BINARY"):
         kvd.testing.Server(tmp_path / "none")
+
+
+@pytest.mark.parametrize("name", ["SIGTERM", "SIGKILL"])
+def test_a_test_server_ends_with_a_program_that_is_killed(name):
+    def is_listening():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    program = "import kvd.testing, sys; print((s := kvd.testing.Server(sys.argv[1])).address, flush=True); input()"
+    with subprocess.Popen([sys.executable, "-c", program, BINARY], cwd=ROOT / "Clients/python/src", text=True,
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True) as process:
+        try:
+            port = int(process.stdout.readline().rpartition(":")[2])
+            assert is_listening()
+            process.send_signal(signal.Signals[name])
+            until(lambda: not is_listening(), "the node ends", 5)
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
 
 
 def test_calls_and_connections_are_reported(connect, node, space):

@@ -15,13 +15,18 @@ from typing import IO, Any
 from . import AsyncClient, Client
 
 START_TIME = 30.0
+# Kills the node at the end of its input. A program that a signal ends runs no finalizers, but its pipes are closed.
+_WATCHDOG = 'read -r line; kill -KILL "$0"'
 
 
-def _kill(process: "subprocess.Popen[bytes]", parent: int) -> None:
+def _kill(processes: "list[subprocess.Popen[bytes]]", parent: int) -> None:
     # The child of a fork must not stop its parent's server.
     if os.getpid() == parent:
-        process.kill()
-        process.wait()
+        for process in processes:
+            process.kill()
+            process.wait()
+            if process.stdin:
+                process.stdin.close()
 
 
 class _Log:
@@ -61,8 +66,12 @@ class Server:
         environment = {name: value for name, value in os.environ.items() if not name.startswith("KVD_")}
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
                                    stderr=subprocess.PIPE, env=environment)
-        self._stop = weakref.finalize(self, _kill, process, os.getpid())
+        processes = [process]
+        self._stop = weakref.finalize(self, _kill, processes, os.getpid())
         try:
+            # The watchdog is stopped first, since the node's process id may be reused.
+            processes.insert(0, subprocess.Popen(["/bin/sh", "-c", _WATCHDOG, str(process.pid)], stdin=subprocess.PIPE,
+                                                 stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
             assert process.stderr
             self._log = _Log(process.stderr)
             self._log.has_address_or_ended.wait(START_TIME)
