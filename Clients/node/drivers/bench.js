@@ -49,35 +49,45 @@ const libraries = {
   },
 };
 
-/** Returns the number of keys that were read or written. */
-async function run(store) {
-  const isRead = workload.startsWith("get");
-  const isBulk = workload.endsWith("-100");
+const isRead = workload.startsWith("get");
+const keysPerCall = workload.endsWith("-100") ? 100 : 1;
+const tasks = workload.endsWith("-concurrent") ? 50 : 1;
+/**
+ * The keys of the warm-up. V8 compiles a function after a number of calls, so a fixed time would leave more compiling
+ * in the measurement of the client whose server responds later. Runs of less than a second only test the driver.
+ */
+const WARM_UP = (keysPerCall * tasks === 1 ? 20000 : 200000) * Math.min(1, seconds) ** 2;
+let calls = 0;
+let lastCall = 0;
+
+async function task(store) {
   const check = (value) => {
     if (!isRight(store.decode(value))) throw new Error(`Read a wrong value: ${value}`);
   };
-  let calls = 0;
-  let isOver = false;
-  setTimeout(() => (isOver = true), 1000 * seconds);
-  const task = async () => {
-    while (!isOver) {
-      const call = calls++;
-      if (isBulk && isRead) (await store.getMany(GROUPS[call % GROUPS.length])).forEach(check);
-      else if (isBulk) await store.setMany(PAIRS[call % PAIRS.length]);
-      else if (isRead) check(await store.get(KEYS[call % KEYS.length]));
-      else await store.set(KEYS[call % KEYS.length]);
-    }
-  };
-  await Promise.all(Array.from({ length: workload.endsWith("-concurrent") ? 50 : 1 }, task));
-  return isBulk ? 100 * calls : calls;
+  while (calls < lastCall) {
+    const call = calls++;
+    if (keysPerCall > 1 && isRead) (await store.getMany(GROUPS[call % GROUPS.length])).forEach(check);
+    else if (keysPerCall > 1) await store.setMany(PAIRS[call % PAIRS.length]);
+    else if (isRead) check(await store.get(KEYS[call % KEYS.length]));
+    else await store.set(KEYS[call % KEYS.length]);
+  }
+}
+
+/** Returns the number of keys that were read or written. */
+async function run(store, maxCalls) {
+  [calls, lastCall] = [0, maxCalls];
+  await Promise.all(Array.from({ length: tasks }, () => task(store)));
+  return keysPerCall * calls;
 }
 
 async function main() {
   const store = await libraries[library]();
   for (const pairs of PAIRS) await store.setMany(pairs);
-  await run(store);
+  await run(store, Math.ceil(WARM_UP / keysPerCall));
+  setTimeout(() => (lastCall = 0), 1000 * seconds);
   const start = process.cpuUsage();
-  const operations = await run(store);
+  // Infinity is no small integer, so V8 would discard the compiled code.
+  const operations = await run(store, 1e9);
   const { user, system } = process.cpuUsage(start);
   console.log(JSON.stringify({ operations, cpu_seconds: (user + system) / 1e6 }));
   await store.close();
