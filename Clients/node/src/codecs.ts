@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { DecodeError } from "./errors";
 import { checkText } from "./operation";
+import { allocate } from "./slab";
 
 /** Converts values to what is stored, and back. */
 export interface Codec<T> {
@@ -27,12 +28,17 @@ export interface Bytes extends Codec<Uint8Array> {
 export const bytes: Bytes = {
   encode(value) {
     if (!ArrayBuffer.isView(value)) throw new TypeError(`Expected a Buffer or Uint8Array, but got ${typeof value}.`);
-    const copy = Buffer.allocUnsafe(value.byteLength);
-    copy.set(value.BYTES_PER_ELEMENT === 1 ? value : new Uint8Array(value.buffer, value.byteOffset, copy.length));
+    const source = value instanceof Uint8Array ? value : bytesOfView(value);
+    const copy = allocate(source.length);
+    copy.set(source);
     return copy;
   },
   decode: (data) => data,
 };
+
+function bytesOfView({ buffer, byteOffset, byteLength }: ArrayBufferView): Uint8Array {
+  return new Uint8Array(buffer, byteOffset, byteLength);
+}
 
 /** JSON. A `bigint` is written as a number, and an integer outside the safe range is read as a `bigint`. */
 // The type is `any` so that the codec fits a map of any type, like the result of JSON.parse.

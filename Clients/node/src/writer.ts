@@ -31,7 +31,7 @@ export function headBound(operation: Operation): number {
 /** An upper bound for the size of an operation. */
 export function sizeBound(operation: Operation): number {
   const value = operation.value;
-  return headBound(operation) + (typeof value === "string" ? 3 * value.length : value?.byteLength ?? 0);
+  return headBound(operation) + (typeof value === "string" ? 3 * value.length : value?.length ?? 0);
 }
 
 /** Appends to a buffer. The caller ensures that there is enough space. */

@@ -56,6 +56,22 @@ test("changing a buffer after the call does not change what is stored", async (t
   assert.equal((await map.get("k")).toString(), "before");
 });
 
+test("copies of bytes stay intact while many others are made or transferred", () => {
+  const values = Array.from({ length: 300 }, (_, index) => randomBytes([0, 1, 1001, 8192, 8193][index % 5]));
+  const copies = values.map((value) => kvd.bytes.encode(value));
+  const { buffer } = kvd.bytes.encode(Buffer.of(1));
+  try {
+    structuredClone(buffer, { transfer: [buffer] });
+  } catch (error) {
+    // Before version 21, Node.js copies the buffer instead.
+    assert.equal(error.name, "DataCloneError");
+  }
+  assert.deepEqual(copies, values);
+  assert.notEqual(buffer.byteLength, 0);
+  const view = new DataView(Uint8Array.of(1, 2, 3, 4).buffer, 1, 2);
+  assert.deepEqual(kvd.bytes.encode(view), Buffer.of(2, 3));
+});
+
 test("large integers stay exact", async (t) => {
   const map = await newMap(t);
   const large = BigInt("-9007199254740993");
