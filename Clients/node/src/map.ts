@@ -91,6 +91,7 @@ export class KVMap<T, Input = never> {
   entry(key: string, options?: GetOptions): Promise<Entry<T> | undefined> {
     const toEntry: Decoder<Entry<T> | undefined> = (reply, operation) => {
       if (reply.status === 404) return void this.dispatcher.misses.note(this.id, key);
+      this.dispatcher.misses.noteFound(this.id, key);
       const expires = reply.expiry === 0 ? undefined : new Date(reply.expiry);
       return { value: this.toValue(reply, operation) as T, revision: reply.revision, expires };
     };
@@ -145,6 +146,7 @@ export class KVMap<T, Input = never> {
     for (const pair of pairs) {
       if (!Array.isArray(pair)) throw new TypeError("The entries must be an object, or [key, value] pairs.");
       operations.push(this.operation(Code.put, pair[0]).withValue(this.codec, pair[1] as T).withOptions(options));
+      this.dispatcher.misses.noteWrite(this.id, pair[0]);
     }
     complete(operations, await this.dispatcher.callAll(operations, ignore, options));
   }
@@ -316,7 +318,7 @@ export class KVMap<T, Input = never> {
 
   /** @internal */
   withCondition<Options extends ConditionalOptions | undefined>(key: string, options: Options): Options {
-    return options === undefined ? options : this.dispatcher.misses.resolve(this.id, key, options);
+    return this.dispatcher.misses.resolve(this.id, key, options);
   }
 
   private sendSettings(body: object, options: CallOptions | undefined): Promise<MapSettings> {

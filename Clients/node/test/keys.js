@@ -324,3 +324,28 @@ test("the settings for leases and reads are stored", async (t) => {
   assert.deepEqual(await map.configure(changes), { ...defaults, ...changes });
   assert.deepEqual(await map.updateSettings({ read: null, cacheControl: null }), { ...defaults, lease: true });
 });
+
+test("if: undefined is no condition again once the missing key has been found or written", async (t) => {
+  const [kv, other] = [await client(t), await client(t)];
+  const name = unique();
+  const [map, elsewhere] = [kv.map(name), other.map(name)];
+  const creations = {
+    set: (key) => map.set(key, 1),
+    setMany: (key) => map.setMany([[key, 1]]),
+    forwarded: (key) => map.set(key, 1, { if: undefined }),
+    found: (key) => elsewhere.set(key, 1).then(() => map.entry(key, { read: "linearizable" })),
+  };
+  for (const [key, create] of Object.entries(creations)) {
+    assert.equal(await map.entry(key), undefined);
+    await create(key);
+    await map.set(key, 2, { if: undefined });
+    assert.equal(await map.get(key), 2);
+  }
+});
+
+test("of callers that find a key missing together, only one creates it", async (t) => {
+  const map = (await client(t)).map(unique());
+  const create = async (value) => map.set("key", value, { if: (await map.entry("key"))?.revision });
+  const results = await Promise.allSettled([1, 2, 3].map(create));
+  assert.equal(results.filter(({ status }) => status === "fulfilled").length, 1);
+});
