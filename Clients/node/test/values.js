@@ -57,10 +57,9 @@ test("the revision of a missing entry does not make a write unconditional", asyn
   const map = await newMap(t);
   const entry = await map.entry("k");
   const options = { if: entry && entry.revision };
-  await map.set("k", 1, options);
-  for (const write of [map.set("k", 2, options), map.delete("k", options), map.increment("k", 1, options)]) {
-    await assert.rejects(write, kvd.ConditionFailedError);
-  }
+  await (await client(t)).map(map.name).set("k", 1);
+  const writes = [map.set("k", 2, options), map.delete("k", options), map.increment("k", 1, options)];
+  await Promise.all(writes.map((write) => assert.rejects(write, kvd.ConditionFailedError)));
   // Programs also pass on options that they were not given.
   await map.set("other", 1);
   await map.set("other", 2, options);
