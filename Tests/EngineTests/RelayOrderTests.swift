@@ -97,6 +97,23 @@ struct RelayOrderTests {
     cluster.checkAtRest()
   }
 
+  @Test("a key stays blocked for as long as its write is relayed")
+  func slowPreviousOwner() {
+    let (cluster, client, key) = writesAcrossMove(to: 0)
+    // The link stays up, as it does if other data still arrives from that node.
+    for _ in 0..<3 {
+      for node in cluster.nodes {
+        let now = node.cores[0].monotonicMilliseconds
+        for link in node.cores[0].links.all { link.pointee.heard = now }
+      }
+      cluster.advance(1000)
+    }
+    cluster.hold(0, 1, false)
+    cluster.advance(50)
+    #expect(client.takeAnswers().map(\.status) == [201, 200])
+    #expect(cluster.nodes[0].ask("GET", "/" + key).text == "second")
+  }
+
   @Test("they go on when the link to that owner is given up", arguments: [0, 2])
   func lostPreviousOwner(owner: Int) {
     let (cluster, client, key) = writesAcrossMove(to: owner)

@@ -109,7 +109,9 @@ struct OperationQueue: ~Copyable {
       if !isDown, !pending.isRelayedPoll { inFlight[index, default: []].append(token) }
       guard pending.kind.isWrite, pending.kind != .send else { continue }
       let key: KeyRef = KeyRef(view.record, hash: view.record.hash)
-      partitions[index].strand(token, key, until: now + UInt64(limits.linkSilence + limits.linkGrace))
+      // Later operations may pass a write that waits for a lock or a job, and it may need them to end its wait.
+      let until: UInt64 = pending.isRelayedPoll ? now + UInt64(limits.linkSilence + limits.linkGrace) : .max
+      partitions[index].strand(token, key, until: until)
     }
     for index in moved {
       partitions[index].ownerChanged(inFlight: inFlight[index] ?? [], until: now + UInt64(limits.linkGrace))

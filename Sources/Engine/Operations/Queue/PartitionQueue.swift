@@ -23,8 +23,8 @@ struct PartitionQueue {
   /// The lowest serial in `returned`.
   private(set) var firstReturned: UInt64 = .max
   /// Unanswered writes at previous owners, by key. Draining is brief and skips an owner that is down, but a paused one
-  /// can still return a write, so its key stays blocked for longer.
-  private var stranded: [UInt64: (tokens: [WaitToken], until: UInt64)] = [:]
+  /// can still return a write, so its key stays blocked until the write ends.
+  private var stranded: [UInt64: [(token: WaitToken, until: UInt64)]] = [:]
 
   var isEmpty: Bool { returned.isEmpty && unsent.isEmpty }
   var operations: [HeldOperation] { returned.sorted { $0.serial < $1.serial } + unsent }
@@ -63,8 +63,7 @@ struct PartitionQueue {
 
   /// Blocks a key behind a write that a previous owner has not answered.
   mutating func strand(_ token: WaitToken, _ key: KeyRef, until: UInt64) {
-    stranded[Self.identity(of: key), default: ([], 0)].tokens.append(token)
-    stranded[Self.identity(of: key)]?.until = until
+    stranded[Self.identity(of: key), default: []].append((token, until))
   }
 
   /// An operation that only the owner accepts is being relayed.
@@ -80,7 +79,8 @@ struct PartitionQueue {
   /// Ends the waits whose operations were answered or returned, or whose time is over. Returns whether any has ended.
   mutating func advance(_ postponed: borrowing PostponedOperations, now: UInt64) -> Bool {
     var hasChanged: Bool = false
-    for (key, write) in stranded where now >= write.until || !postponed.isAnyRelayed(write.tokens) {
+    for (key, writes) in stranded
+    where !writes.reversed().contains(where: { now < $0.until && postponed.isRelayed($0.token) }) {
       (stranded[key], hasChanged) = (nil, true)
     }
     guard let blocker, now >= blocker.until || !postponed.isAnyRelayed(blocker.tokens) else { return hasChanged }
@@ -95,8 +95,8 @@ struct PartitionQueue {
 }
 
 extension PostponedOperations {
+  fileprivate func isRelayed(_ token: WaitToken) -> Bool { find(token)?.pointee.reason == .relay }
+
   /// Replies mostly arrive in order, so the search starts at the end.
-  fileprivate func isAnyRelayed(_ tokens: [WaitToken]) -> Bool {
-    tokens.reversed().contains { find($0)?.pointee.reason == .relay }
-  }
+  fileprivate func isAnyRelayed(_ tokens: [WaitToken]) -> Bool { tokens.reversed().contains { isRelayed($0) } }
 }
