@@ -116,7 +116,11 @@ extension Core {
     if shard.isReplicated { replicator.fetchParts(requests.operations, requests.fetches, count, shard) }
     var ahead = count
     // The last requests' fetches go on while the first are executed, if there are enough of them.
-    if count < Fetch.distance {
+    if count == 1 {
+      // A single request has no others whose cache misses could overlap with its own.
+      requests.fetches.pointee.slot = nil
+      ahead &+= Fetch.distance
+    } else if count < Fetch.distance {
       while ahead < count &+ Fetch.distance {
         shard.store.goOn(requests.fetches, behind: ahead)
         ahead &+= 1
