@@ -113,7 +113,7 @@ def test_a_map_with_linearizable_reads_serves_nothing_stale(io: str, map_path: s
             node.call("PUT", key, value)
             assert {each.call("GET", key).body.decode() for each in started} == {value}
         kill(started[1:])
-        until(lambda: node.call("GET", "/plain").header("kvd-stale"), "the node has no majority")
+        until(lambda: node.call("GET", "/plain").header("kvd-stale") == "cut-off", "the node has no majority")
         for target in key, f"{key}?read=local", f"{key}?at=", map_path:
             node.call("GET", target).problem(503)
         assert node.call("POST", "/v1/batch", batch).json()[0]["status"] == 503
