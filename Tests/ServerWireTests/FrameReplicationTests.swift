@@ -70,6 +70,15 @@ import Testing
     return [UInt8](bytes[FrameLayout.headCount...])
   }
 
+  @Test("a section that grows carries the latest commit offset")
+  func latestCommit() throws {
+    var writer = SectionWriter(capacity: 4096)
+    writer.cover(from: Offset(41), to: Offset(45), five, Epoch(3), stream: 1, committed: Offset(40))
+    writer.cover(from: Offset(46), to: Offset(45), five, Epoch(3), stream: 1, committed: Offset(45))
+    let (sections, committed) = (writer.sections, SectionView(writer.base + FrameLayout.headCount).committed)
+    #expect(sections == 1 && committed == Offset(45))
+  }
+
   @Test("what is written is read back, a range of records as one section")
   func roundTrip() throws {
     try payload().withUnsafeBytes { bytes in

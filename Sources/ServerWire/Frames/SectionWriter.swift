@@ -176,6 +176,7 @@ package struct SectionWriter: ~Copyable {
         precondition(room <= self.room)
         SectionLayout.store(UInt32(last.length + room), at: 4, of: base + open)
         SectionLayout.store(end.rawValue, at: 24, of: base + open)
+        SectionLayout.store(committed.rawValue, at: 32, of: base + open)
         if isAwaited { SectionLayout.store(UInt8(0), at: 3, of: base + open) }
         count += room
         return base + count - room

@@ -12,6 +12,7 @@ package struct Violation: Equatable, Sendable, CustomStringConvertible {
     case boundedTraffic = "traffic is bounded"
     case boundedQueues = "queues are bounded"
     case returnsMemory = "requests return the memory that they reserve"
+    case freesDeletedData = "every copy frees what was deleted or replaced"
     case oneFounding = "a node founds one cluster"
     case ignoresStrangers = "a misdirected datagram changes nothing"
     case takesOnce = "a datagram is taken once, and only from its sender"

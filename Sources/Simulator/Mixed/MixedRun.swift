@@ -132,6 +132,7 @@ extension World {
     // The history needs the operations that were in flight when the promise ended.
     workload.isOver = true
     expectReturnedMemory()
+    expectCommittedCopies()
     guard let exceededAt: UInt64 = run.ledger.exceededAt else { return }
     report.faults.exceededPromises += 1
     _ = wait(seconds: 20) { world in
@@ -148,6 +149,23 @@ extension World {
         return (0..<machine.count).allSatisfy { machine.cores[$0].holdsNoBuffers }
       }
       if isRunning, !isReturned { checker.violate(.returnsMemory, "\(name(host)) holds buffers without load", now) }
+    }
+  }
+
+  /// A copy keeps deleted and replaced records until it learns that their successors are committed.
+  private mutating func expectCommittedCopies() {
+    for host in hosts.indices {
+      var pending: [Int] = Array(0..<partitionCount)
+      let isCommitted: Bool = wait(seconds: 60) { world in
+        guard let machine: Machine = world.hosts[host].machine else { return true }
+        pending.removeAll { partition in
+          let state = machine.cores[machine.core(of: partition)].inspect(partition)
+          return state.committed >= state.last || !machine.isSynced(partition)
+        }
+        return pending.isEmpty
+      }
+      guard isRunning, !isCommitted else { continue }
+      checker.violate(.freesDeletedData, "\(name(host)) never commits partition \(pending[0])", now)
     }
   }
 
