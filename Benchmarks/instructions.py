@@ -139,10 +139,13 @@ def profile_cluster(binary: Path, load: Load | Bulk, count: int, cores: int) -> 
         counters = [callgrind.Counter(folders.enter_context(tempfile.TemporaryDirectory())) for _ in range(3)]
         with cluster(binary, [counter.command for counter in counters], cores) as server, ExitStack() as counting:
             (fill if load is LINEARIZABLE else overwrite)(server, REPLICATED if isinstance(load, Bulk) else load)
-            send(server, load, count // 10)
+            for view in server.views:
+                send(view, load, count // 20)
             for counter, pid in zip(counters, server.pids):
                 counting.enter_context(counter.counts(pid))
-            send(server, load, count)
+            # Each node in turn, so that two thirds are relayed however the partitions were placed.
+            for view in server.views:
+                send(view, load, count // len(server.views))
         total = sum((counter.functions() for counter in counters), Counter())
         return {name: spent / count for name, spent in total.items()}
 
