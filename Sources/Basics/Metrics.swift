@@ -68,7 +68,7 @@ package struct Metrics: ~Copyable {
 
   /// Counts an answer that took longer than a turn.
   package mutating func answered(_ route: Route, _ status: Status, nanoseconds: UInt64) {
-    values[Int(route.rawValue) * Self.stride + Self.statusClass(status)] += 1
+    values[Int(route.rawValue) &* Self.stride &+ Self.statusClass(status)] &+= 1
     observe(Int(route.rawValue), nanoseconds, times: 1)
   }
 
@@ -90,11 +90,10 @@ package struct Metrics: ~Copyable {
   }
 
   private mutating func observe(_ route: Int, _ nanoseconds: UInt64, times: UInt64) {
-    let base = route * Self.stride + Self.statusClasses
-    var bucket = 0
-    while bucket < Self.bounds.count && nanoseconds > Self.bounds[bucket] { bucket += 1 }
-    values[base + bucket] += times
-    values[base + Self.bucketCount] &+= nanoseconds &* times
+    let base = route &* Self.stride &+ Self.statusClasses
+    let bucket = Self.bounds.firstIndex { nanoseconds <= $0 } ?? Self.bounds.count
+    values[base &+ bucket] &+= times
+    values[base &+ Self.bounds.count &+ 1] &+= nanoseconds &* times
   }
 
   @inline(__always) private static func statusClass(_ status: Status) -> Int {

@@ -168,7 +168,7 @@ extension RecordView {
     guard hasValue ? start <= length : start == length else { throw .malformed }
   }
 
-  /// As `init(checking:)`, for a record that is followed by its padding. Most records are puts without a
+  /// As `init(checkingLayout:)`, for a record that is followed by its padding. Most records are puts without a
   /// content type, which are checked inline.
   @inlinable @inline(__always)
   package init?(checkingPadded buffer: UnsafeRawBufferPointer) {
@@ -180,7 +180,6 @@ extension RecordView {
     } else if (try? RecordView(checkingLayout: buffer)) == nil {
       return nil
     }
-    guard isIntact else { return nil }
   }
 
   /// The message at the start of `buffer`, with its padding, or nil if there is no whole one; no look at the checksum.

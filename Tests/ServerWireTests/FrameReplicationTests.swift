@@ -144,6 +144,19 @@ import Testing
     #expect(actual == expected)
   }
 
+  @Test("a committed record that was damaged in the sender's memory is refused", arguments: [false, true])
+  func storedDamage(isDamaged: Bool) {
+    var writer = SectionWriter(capacity: 4096)
+    let (intact, partition) = record(41, "value")
+    let bytes = intact.map { isDamaged && $0 == UInt8(ascii: "v") ? UInt8(ascii: "w") : $0 }
+    bytes.withUnsafeBytes {
+      writer.append(
+        RecordView($0.baseAddress!), from: Offset(41), partition, Epoch(3), stream: 1, committed: Offset(41))
+    }
+    let frame = Array(UnsafeRawBufferPointer(start: writer.base, count: writer.count)[FrameLayout.headCount...])
+    #expect(frame.withUnsafeBytes { (try? SectionCursor($0)) == nil } == isDamaged)
+  }
+
   @Test("the inline check of a record accepts exactly what the general one does")
   func inlineCheck() {
     let whole = record(41, "value").bytes
@@ -153,13 +166,7 @@ import Testing
         var changed = whole
         changed[place] = value
         changed.withUnsafeMutableBytes { bytes in
-          // With a matching checksum, only the layout decides.
-          if let record = try? RecordView(checkingLayout: .init(bytes)), !(4..<8).contains(place) {
-            let value = record.value
-            RecordLayout.seal(
-              bytes.baseAddress!, valueStart: record.valueStart, value: value.baseAddress, valueCount: value.count)
-          }
-          let isValid = (try? RecordView(checking: .init(bytes))) != nil
+          let isValid = (try? RecordView(checkingLayout: .init(bytes))) != nil
           #expect((RecordView(checkingPadded: .init(bytes)) != nil) == isValid, "byte \(place) is \(value)")
           if isValid { accepted += 1 }
         }

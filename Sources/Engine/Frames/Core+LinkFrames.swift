@@ -116,7 +116,9 @@ extension Core {
         if isOvertaken { tryAgain(entry, of: request, version: 0) }
         beginValue(reply, isOvertaken ? .none : entry.token, link)
       } else {
-        guard receive(reply, request, link) else { return refuse(connection, .malformed) }
+        // Most writes have been answered after their grant.
+        let isAwaited: Bool = operations.postponed.find(request.pointee.entries[reply.index].token) != nil
+        guard !isAwaited || receive(reply, request, link) else { return refuse(connection, .malformed) }
         if reply.staleness == ResultLayout.granted { continue }
       }
       request.pointee.entries[reply.index].isDone = true

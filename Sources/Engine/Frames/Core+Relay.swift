@@ -7,6 +7,7 @@ import Wire
 // else: a node never relays what another one relayed to it.
 extension Core {
   /// Why an operation can't be relayed now, as its result; nil if it can. It is surely not executed then.
+  @inline(always)
   package mutating func refusal(_ place: Destination, _ operation: UnsafePointer<Operation>) -> OperationResult? {
     refusal(place, operation, keepsOrder: operation.pointee.kind.isWrite || !operation.pointee.kind.isListing)
   }

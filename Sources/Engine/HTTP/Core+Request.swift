@@ -172,7 +172,7 @@ extension Core {
       return PlainRequest.post(
         operation, for: connection.pointee.id, gap, from: index, to: &shard.outboxes[place.rawValue])
     }
-    if place.rawValue < 0, let result = redirection(operation, request, place) {
+    if place.rawValue < 0, operation.pointee.hasOptions, let result = redirection(operation, request, place) {
       return respond(connection, request, result)
     }
     let result = submit(operation, at: place, over: connection) { core in
@@ -193,7 +193,7 @@ extension Core {
   private mutating func redirection(
     _ operation: UnsafePointer<Operation>, _ request: UnsafePointer<BatchEntry>, _ place: Destination
   ) -> OperationResult? {
-    guard operation.pointee.hasOptions, operation.pointee.options.redirects, operation.pointee.kind == .get,
+    guard operation.pointee.options.redirects, operation.pointee.kind == .get,
       operation.pointee.options.readLevel == .local, !request.pointee.connection.hasPendingWrite(before: operation),
       let link = place.link,
       let member = shard.cluster.view?.topology?.member(links[link].pointee.node), member.http != .none

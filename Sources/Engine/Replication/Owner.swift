@@ -254,7 +254,7 @@ package struct Owner: Sendable {
 
   /// Whether nobody is answered and no watermark moves before other nodes acknowledge more: whatever is written until
   /// then, each record needs one of them, and nobody waits for anything else.
-  var awaitsOthers: Bool { mutating get { needsOne && readers.isEmpty } }
+  @inline(always) var awaitsOthers: Bool { mutating get { needsOne && readers.isEmpty } }
 
   /// Whether a put at majority may be done now; if not, `Core.problem` knows why, or that it may be done all the same.
   var takesPuts: Bool {

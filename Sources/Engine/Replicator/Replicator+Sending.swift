@@ -48,7 +48,7 @@ extension Replicator {
 
   // MARK: Partition messages
 
-  @inline(__always)
+  @inline(always)
   private mutating func announce(part: Int, _ shard: inout Shard, _ results: inout Dedup) {
     let id = shard.partition(part)
     let hasNews = state.takeNews(part)

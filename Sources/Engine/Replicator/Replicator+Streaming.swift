@@ -8,7 +8,7 @@ extension Replicator {
   /// Sends this turn's records to all followers. Returns false, and changes nothing, outside the steady state.
   ///
   /// - Precondition: `Owner.awaitsOthers`.
-  @inline(__always)
+  @inline(never)
   mutating func streamNewRecords(_ part: Int, _ id: PartitionID, last: Offset, _ shard: inout Shard) -> Bool {
     #if DEBUG
       if shard.configuration.mutation == .splitsBatches { return false }

@@ -91,7 +91,7 @@ package struct Shard: ~Copyable {
   }
 
   /// A *part* is the index of a partition among those of this core.
-  @inline(__always) func part(_ partition: PartitionID) -> Int { Int(partition.rawValue) - store.firstPartition }
+  @inline(__always) func part(_ partition: PartitionID) -> Int { Int(partition.rawValue) &- store.firstPartition }
   @inline(__always) func partition(_ part: Int) -> PartitionID { PartitionID(UInt16(part + store.firstPartition)) }
 
   /// Whether so much mail waits for a core that it takes no more operations. A single turn can receive many times what

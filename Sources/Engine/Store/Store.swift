@@ -320,8 +320,8 @@ package struct Store: ~Copyable {
 
   @inline(__always)
   func partition(_ id: PartitionID) -> UnsafeMutablePointer<Partition> {
-    let index = Int(id.rawValue) - firstPartition
-    precondition(index >= 0 && index < partitionTotal, "partition \(id.rawValue) is another core's")
+    let index = Int(id.rawValue) &- firstPartition
+    precondition(UInt(bitPattern: index) < UInt(bitPattern: partitionTotal), "the partition is another core's")
     return partitions + index
   }
 

@@ -310,7 +310,10 @@ public enum SectionLayout {
     section.offset.rawValue > 0 && section.end.rawValue < 1 << 48 && section.end.rawValue + 1 >= section.offset.rawValue
   }
 
-  /// Whether the records of an APPEND are whole, intact, and in order within its range.
+  /// Whether the records of an APPEND are whole, and in order within its range.
+  ///
+  /// The frame's checksum has covered their bytes in transit. A committed record may also have spent a long time in the
+  /// sender's memory, so its own checksum is verified too.
   @inline(__always)
   private static func areSound(_ section: SectionView) -> Bool {
     var (start, least) = (section.record.base, section.offset)
@@ -318,7 +321,7 @@ public enum SectionLayout {
     while start < end {
       guard let record = RecordView(checkingPadded: .init(start: start, count: end - start)) else { return false }
       guard record.offset >= least, record.offset <= section.end, record.keyCount > 0,
-        record.mayBelong(to: section.partition)
+        record.mayBelong(to: section.partition), record.offset > section.committed || record.isIntact
       else { return false }
       (start, least) = (start + record.room, Offset(record.offset.rawValue &+ 1))
     }
