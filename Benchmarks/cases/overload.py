@@ -22,18 +22,22 @@ class Overload:
     title = "Successful writes of three nodes, with 64 pipelined on each connection"
 
     def run(self, options: Any) -> Result:
+        result = Result(self.title, ["--memory", "connections", "per second", "per processor second"])
+        for memory in options.pick(["4GiB", "128MiB"], ["4GiB", "128MiB"], ["4GiB"]):
+            self.measure(memory, options, result)
+        return result
+
+    def measure(self, memory: str, options: Any, result: Result) -> None:
         counts = options.pick([10, 30, 100, 1000], [10, 30, 100, 1000], [10, 100])
-        with clusters.kvd_nodes() as cluster:
+        with clusters.kvd_nodes(memory=memory) as cluster:
             fill(cluster, WRITES)
             rounds = [[goodput(cluster, WRITES.but(connections=count), options.seconds) for count in counts]
                       for _ in range(options.rounds)]
         rates, costs = ([Samples([run[kind] for run in runs]) for runs in zip(*rounds)] for kind in (0, 1))
-        result = Result(self.title, ["connections", "per second", "per processor second"])
-        result.rows = [[str(count), format_number(rate.median), format_number(cost.median)]
-                       for count, rate, cost in zip(counts, rates, costs)]
+        result.rows += [[memory, str(count), format_number(rate.median), format_number(cost.median)]
+                        for count, rate, cost in zip(counts, rates, costs)]
         best = max(rates[:-1], key=lambda samples: samples.median)
-        result.bars = [at_least("goodput under overload, to the best", rates[-1].over(best), 0.8)]
-        return result
+        result.bars.append(at_least(f"goodput under overload with {memory}, to the best", rates[-1].over(best), 0.8))
 
 
 CASES = [Overload()]
