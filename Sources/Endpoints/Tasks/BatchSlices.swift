@@ -73,6 +73,36 @@ final class BatchRemainder: RequestTask {
   }
 }
 
+/// The result of a batch's operation, whose value stays valid until its pin is released.
+typealias PinnedResult = (result: OperationResult, pin: Pin, index: Int)
+
+/// Adds the values to a batch that arrived after the turn's budget was spent.
+final class BatchEncoder: RequestTask {
+  var id: UInt32 = 0
+  /// The batch cannot finish before it has these results.
+  private unowned let batch: BatchTask
+  var results: ArraySlice<PinnedResult> = []
+
+  init(of batch: BatchTask) { self.batch = batch }
+
+  func start(_ context: inout some TaskHost) {
+    context.tasks.add(self)
+    context.tasks.wake(id)
+  }
+
+  func resume(_ context: inout some TaskHost) {
+    let batch: BatchTask = self.batch
+    repeat { batch.add(results.removeFirst(), &context) } while !results.isEmpty && !context.turn.budget.isSpent
+    guard results.isEmpty else { return context.tasks.wake(id) }
+    batch.encoder = nil
+    context.tasks.remove(id)
+  }
+
+  func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
+    preconditionFailure("results go to the batch")
+  }
+}
+
 /// Puts the results of a large batch in order, over several turns, and responds.
 final class BatchResponse: RequestTask {
   var id: UInt32 = 0

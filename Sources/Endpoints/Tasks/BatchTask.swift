@@ -21,7 +21,9 @@ final class BatchTask: HTTPTask, RequestTask {
     set { results.reservedBytes = newValue }
   }
   /// Values beyond that, which stay pinned in their logs until there is memory.
-  private var deferred: [(result: OperationResult, pin: Pin, index: Int)] = []
+  private var deferred: [PinnedResult] = []
+  /// Adds large values in later turns, if there are any.
+  var encoder: BatchEncoder?
 
   /// The cores that had too much mail at the start. Refusing only half of a batch would help nobody.
   private var overloaded: [Int] = []
@@ -106,10 +108,25 @@ final class BatchTask: HTTPTask, RequestTask {
   func receive(_ result: OperationResult, pin: Pin, element: Int, _ context: inout some TaskHost) {
     if result.delay != .none { delay = result.delay }
     didReceiveElement(&context)
-    guard add(result, element, mayDefer: pin.kind == .segment, &context) else {
-      return deferred.append((result, pin, element))
+    if pin.kind == .none { add(result, element, &context) } else { addWithinBudget((result, pin, element), &context) }
+  }
+
+  private func addWithinBudget(_ pinned: PinnedResult, _ context: inout some TaskHost) {
+    // Only a value in the log can wait without taking memory.
+    guard context.turn.budget.isSpent, pinned.pin.kind == .segment else { return add(pinned, &context) }
+    let task: BatchEncoder = encoder ?? BatchEncoder(of: self)
+    if exchange(&encoder, with: task) == nil { task.start(&context) }
+    task.results.append(pinned)
+  }
+
+  /// Adds a result and releases its pin, unless it has to wait for memory.
+  func add(_ pinned: PinnedResult, _ context: inout some TaskHost) {
+    let before: Int = results.byteCount
+    guard add(pinned.result, pinned.index, mayDefer: pinned.pin.kind == .segment, &context) else {
+      return deferred.append(pinned)
     }
-    context.release(pin, of: result.value)
+    context.turn.budget.charge(max(0, results.byteCount - before))
+    context.release(pinned.pin, of: pinned.result.value)
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
@@ -162,9 +179,13 @@ final class BatchTask: HTTPTask, RequestTask {
       releaseReservation(&context)
       (reservation, capacity) = ((.pages, granted), .max)
     }
-    for (result, pin, index) in exchange(&deferred, with: []) {
-      add(granted > 0 ? result : OperationResult(.overloaded), index, &context)
-      context.release(pin, of: result.value)
+    for pinned in exchange(&deferred, with: []) {
+      if granted > 0 {
+        addWithinBudget(pinned, &context)
+      } else {
+        add(OperationResult(.overloaded), pinned.index, &context)
+        context.release(pinned.pin, of: pinned.result.value)
+      }
     }
   }
 

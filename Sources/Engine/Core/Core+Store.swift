@@ -28,7 +28,8 @@ extension Core {
     let limit = shard.store.isReturningMemory ? 0 : shard.configuration.surplusLimit
     if shard.store.isReturningMemory || shard.store.hasSurplus(beyond: limit) { discardSurplus(beyond: limit) }
     shard.store.updateQuota()
-    connections.queuedBytes = operations.jobs.bytes &+ operations.queue.bytes &+ operations.postponed.copiedBytes
+    connections.queuedBytes = operations.transitBytes
+    operations.queue.backlog.updateCapacity(connections)
     if connections.isReportDue(shard.store) { reportMemory() }
     if shard.store.hasExcess, !shard.turn.pausesMaintenance { shard.discardExcess() }
     if let range = shard.store.takeWanted() { shard.effects.append(.populate(range)) }

@@ -24,6 +24,9 @@ package struct BatchResults {
   package var reservedBytes: Int = 0
   private var added = 0
   private var isInOrder = true
+  /// The size that a byte of a value is assumed to have in JSON. After one value was encoded in vain, it is the worst
+  /// case.
+  private var expansion: Int = 1
   /// How far `copy` has come.
   private var copied: (results: Int, bytes: Int) = (0, 1)
   /// The text of the last epoch, which most partitions share.
@@ -58,10 +61,10 @@ package struct BatchResults {
   /// Bytes of the elements, without separators.
   package private(set) var byteCount: Int = 0
 
-  /// Adds an operation's result, unless its JSON is longer than `capacity`.
+  /// Adds an operation's result, unless its JSON may be longer than `capacity`.
   @discardableResult
   package mutating func add(_ result: OperationResult, at index: Int, capacity: Int = .max) -> Bool {
-    guard result.value.count <= capacity else { return false }
+    guard result.value.count * expansion <= capacity else { return false }
     if isBinary {
       let body: UnsafeRawBufferPointer = result.status.isError ? result.message : result.value
       return add(Head(result), value: result.status == .notFound ? nil : body, at: index)
@@ -70,6 +73,7 @@ package struct BatchResults {
     append(result)
     guard text.count - start - 1 <= capacity else {
       text.removeLast(text.count - start)
+      expansion = #"\u0000"#.utf8.count
       return false
     }
     didAppend(index, from: start)

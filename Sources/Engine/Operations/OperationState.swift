@@ -118,6 +118,9 @@ struct OperationState: ~Copyable {
 
   /// Bytes of the pending operations that are not in the transit account.
   var footprint: Int {
-    postponed.count * MemoryLayout<PostponedOperation>.stride + readers.bytes + queue.backlog.bytes
+    postponed.count * MemoryLayout<PostponedOperation>.stride + readers.bytes
   }
+
+  /// Bytes of those that are.
+  @inline(__always) var transitBytes: Int { jobs.bytes &+ queue.bytes &+ queue.backlog.bytes &+ postponed.copiedBytes }
 }

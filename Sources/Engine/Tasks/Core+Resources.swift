@@ -65,8 +65,11 @@ extension Core {
       guard endpoint.takes(head.pointee.method) else { throw .methodNotAllowed }
       let limit = bodyLimit(endpoint)
       guard body.count <= limit.bytes else { throw shard.tooLong(limit) }
-      // A batch has a more helpful message of its own.
-      if endpoint.route != .batch { try head.pointee.refuseConditions() }
+      // A batch has a more helpful message of its own, and is charged by its size.
+      if endpoint.route != .batch {
+        try head.pointee.refuseConditions()
+        shard.turn.inputBudget.charge(TurnBudget.reportCost)
+      }
       try endpoint.serve(&self, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry))
     case .map(let name):
       try shard.checkMapName(name.bytes)

@@ -34,15 +34,25 @@ struct Backlog: ~Copyable {
   private(set) var bytes: Int = 0
   /// Whether it has waited since an earlier turn.
   private var isOverdue: Bool = false
+  /// Whether it has no memory for sources that already have a queue.
+  private var isFull: Bool = false
 
-  /// Beyond so many bytes, operations are executed whatever the budget.
-  private static var capacity: Int { 4 << 20 }
+  /// The bytes that it may hold whatever else is in transit.
+  private static var allowance: Int { 1 << 20 }
 
   deinit { for queue in queues.values { for request in queue.requests { request.bytes.deallocate() } } }
 
   /// The fast paths are open only while this holds.
   @inline(__always) var isEmpty: Bool { bytes == 0 }
   @inline(__always) func mayDefer(_ budget: TurnBudget) -> Bool { bytes > 0 || budget.isSpent }
+
+  /// Follows the transit account. Large bodies already wait at its limit, so the margin keeps them from being refused.
+  @inline(__always)
+  mutating func updateCapacity(_ connections: borrowing Connections) {
+    isFull = bytes > Self.allowance && !connections.isBelow(percent: 125)
+  }
+
+  fileprivate func refuses(_ source: Source) -> Bool { isFull && source != .scans && queues[source] != nil }
 
   /// The queue that an operation has to join while `mayDefer` holds; nil if it may be executed now.
   @inline(never)
@@ -79,7 +89,7 @@ struct Backlog: ~Copyable {
 
   /// Removes the next request, which the caller executes and frees. Nil once the budget is spent.
   fileprivate mutating func next(_ shard: inout Shard) -> Request? {
-    let mayRun: Bool = shard.turn.budget.allowsStep(isFirst: isOverdue) || bytes > Self.capacity || shard.isShuttingDown
+    let mayRun: Bool = shard.turn.budget.allowsStep(isFirst: isOverdue) || shard.isShuttingDown
     isOverdue = !mayRun && !isEmpty
     guard mayRun, let source: Source = rotation.popFirst() else { return nil }
     let request: Request = queues[source]!.requests.removeFirst()
@@ -105,13 +115,19 @@ extension OperationState {
   mutating func addToBacklog(
     _ operation: UnsafePointer<Operation>, for target: Requester, _ source: Backlog.Source, _ shard: borrowing Shard
   ) {
-    var timer: WaitToken?
-    if operation.pointee.hasExplicitTimeout {
-      let now: UInt64 = shard.monotonicMilliseconds
-      timer = postponed.add(
-        target, .owner, operation.pointee.kind, operation.pointee.key.partition,
-        deadline: now + UInt64(operation.pointee.options.timeout), now: now, result: OperationResult(.queuedTooLong))
+    let now: UInt64 = shard.monotonicMilliseconds
+    func fail(with problem: Problem, after delay: UInt32) -> WaitToken {
+      postponed.add(
+        target, .owner, operation.pointee.kind, operation.pointee.key.partition, deadline: now + UInt64(delay),
+        now: now, result: OperationResult(problem))
     }
+    // A staged value is in the store already.
+    if queue.backlog.refuses(source), operation.pointee.staged == nil {
+      _ = fail(with: .backlogFull, after: 0)
+      return
+    }
+    let timer: WaitToken? =
+      operation.pointee.hasExplicitTimeout ? fail(with: .queuedTooLong, after: operation.pointee.options.timeout) : nil
     queue.backlog.append(operation, for: target, to: source, timer: timer)
   }
 
@@ -138,6 +154,9 @@ extension Shard {
 }
 
 extension Problem {
+  fileprivate static var backlogFull: Problem {
+    Problem(.unavailable, "Not applied: too many pipelined requests are waiting behind edits. Try again shortly.")
+  }
   fileprivate static var queuedTooLong: Problem {
     Problem(.unavailable, "Not applied: the timeout passed while earlier requests were being executed. Try again.")
   }
