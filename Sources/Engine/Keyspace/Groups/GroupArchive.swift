@@ -90,8 +90,10 @@ enum GroupArchive {
     guard bytes.count >= size else { return false }
     let saved: ConsumerGroup.State = bytes.loadUnaligned(as: ConsumerGroup.State.self)
     guard saved.timeout <= Text.maximumDuration, saved.attempts < UInt32.max else { return false }
+    // Positions in a log that the restore has not begun may belong to other messages.
+    let progress: UInt64 = store.logSettings(group.keys.log).groups == .restoring ? saved.next : 0
     // The group was read after the messages, so it may have gone beyond them.
-    let next: UInt64 = max(group.positions.lowerBound, min(saved.next, end, group.positions.upperBound))
+    let next: UInt64 = max(group.positions.lowerBound, min(progress, end, group.positions.upperBound))
     group.state = ConsumerGroup.State(
       timeout: saved.timeout, attempts: saved.attempts, trim: saved.trim, next: next, restoredEnd: 0)
     for delivery in [Delivery](raw: bytes[size...]).prefix(Limits.unfinishedMessages)
