@@ -77,7 +77,7 @@ package struct MapEntry: Equatable, Sendable {
 
 extension Topology {
   /// Maps with settings at most; a map without needs no entry.
-  package static let maximumMaps = 1024
+  package static let maximumMaps: Int = SnapshotModes.maximumMaps
 
   /// A map's settings, defaults when it has none.
   package func settings(of name: [UInt8]) -> MapSettings {

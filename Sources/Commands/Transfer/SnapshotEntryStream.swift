@@ -129,7 +129,7 @@ struct SnapshotEntryStream {
       guard record.isPut, !record.isExpired(at: now) else { return }
       let settings = maps.isEmpty ? nil : maps[Self.hash(record.plainMap.name)]
       // A map that has changed its mode may still store the hidden keys of the old one.
-      if let settings, settings.modeMark != record.plainMap.modeMark { return }
+      guard settings?.modeMark ?? 0 == record.plainMap.modeMark else { return }
       let ttl = record.hasExpiry ? record.expiry - now : settings?.hasDefaultTTL == true ? 0 : nil
       try emit(Entry(record, ttl: ttl))
     }

@@ -10,6 +10,9 @@ package struct SnapshotModes: Sendable {
   private static var cacheMark: UInt8 { 1 }
   private static var atomicMark: UInt8 { 4 }
 
+  /// The entries in a full table of map settings.
+  package static var maximumMaps: Int { 1024 }
+
   package init() {}
 
   /// Takes the settings of a map, in JSON.
@@ -19,11 +22,14 @@ package struct SnapshotModes: Sendable {
   }
 
   /// Whether a record belongs to its map's mode, as far as the snapshot names one.
+  ///
+  /// A full table drops entries with default settings, so a map that it lacks is `replicated`. Fewer entries may be
+  /// only some, as in the requests of a restore.
   package func shows(_ record: RecordView) -> Bool {
     guard !marks.isEmpty, let first = record.map.first else { return true }
     let mark = first == Self.cacheMark || first == Self.atomicMark ? first : 0
     let name = UnsafeRawBufferPointer(rebasing: record.map.dropFirst(mark == 0 ? 0 : 1))
-    return marks[Self.hash(name)].map { $0 == mark } ?? true
+    return marks[Self.hash(name)].map { $0 == mark } ?? (mark == 0 || marks.count < Self.maximumMaps)
   }
 
   private static func hash(_ name: UnsafeRawBufferPointer) -> UInt64 {
