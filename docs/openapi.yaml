@@ -1441,6 +1441,13 @@ paths:
             type: integer
             minimum: 0
             maximum: 3221225472
+        - name: stage
+          in: query
+          description: |
+            For a restore in several requests. `first` defers settings that could refuse data until they are sent again.
+          schema:
+            type: string
+            enum: [first]
         - name: replace
           in: query
           description: Whether to replace existing keys, logs and settings.

@@ -39,3 +39,41 @@ def test_hidden_keys_stay_hidden_after_the_settings_of_their_map_were_reclaimed(
     Commands(target)("restore", file, "--map", "m")
     assert (get(target, f"{MAP}/both"), get(target, f"{MAP}/hidden")) == (b"new", 404)
     assert "hidden" not in Commands(source)("export")
+
+
+def settings(node):
+    return call(node, "GET", MAP)["settings"]
+
+
+@pytest.mark.parametrize("way", ["command", "option", "directory", "post", "repeated"])
+@pytest.mark.parametrize("mode, limit", [("replicated", {"quota": "8KiB"}), ("atomic", {"sync": True})],
+                         ids=["quota", "sync"])
+def test_the_settings_of_a_backup_do_not_refuse_its_data(start, site, file, mode, limit, way):
+    source = start()
+    configure(source, MAP, mode=mode)
+    store(source, MAP, {f"k{n}": "v" * 1000 for n in range(30)} | {"medium": "v" * 20_000})
+    put(source, f"{MAP}/long", b"v" * 1_200_000)
+    saved = configure(source, MAP, **limit)
+    Commands(source)("snapshot", file)
+    arguments = ("--restore", str(file)) if way in ("option", "directory") else ()
+    target = site.start(0, arguments=arguments)[0] if way == "directory" else start(*arguments)
+    if way in ("post", "repeated"):
+        call(target, "POST", "/v1/snapshot" + ("?stage=first" if way == "repeated" else ""), file.read_bytes())
+    if way in ("command", "repeated"):
+        Commands(target)("restore", file)
+    assert (count(target, MAP), settings(target)) == (32, saved)
+    assert Commands(target)("restore", file) == "0 written, 32 kept\n"
+    changed = configure(target, MAP, quota=None, sync=None, ttl="1h")
+    Commands(target)("restore", file)
+    assert settings(target) == changed
+
+
+def test_an_existing_quota_refuses_only_the_keys_of_its_map(start, file):
+    source, target = start(), start()
+    store(source, MAP, {f"k{n}": "v" * 15_000 for n in range(40)})
+    store(source, "/v1/maps/other", [f"k{n}" for n in range(100)])
+    Commands(source)("snapshot", file)
+    configure(target, MAP, quota="8KiB")
+    done = Commands(target).run("restore", file)
+    assert done.returncode == 1 and b"quota" in done.stderr and b"40 failed" in done.stdout
+    assert count(target, "/v1/maps/other") == 100

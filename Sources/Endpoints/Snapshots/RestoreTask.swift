@@ -5,9 +5,16 @@ import Topology
 import Wire
 
 /// `POST /v1/snapshot`: restores a snapshot that fits in memory. All of it is validated first. Then maps get their
-/// settings one by one, and then the owners get the records.
+/// settings one by one, and then the owners get the records. Provisional settings are completed last.
 final class RestoreTask: HTTPTask, RequestTask {
+  /// The role of the request in a restore that takes several.
+  private enum Stage { case whole, first }
+
   private let restore: SnapshotRestore
+  private let stage: Stage
+  /// Whether data follows the settings that are being set, and the maps to complete after it.
+  private var isBeforeData: Bool
+  private var provisional: [RestoredSettings] = []
   private var pending = 0
   private var failure: SavedFailure?
 
@@ -23,6 +30,7 @@ final class RestoreTask: HTTPTask, RequestTask {
     }
     var replaces = false
     var epoch: Epoch?
+    var stage: Stage = .whole
     try context.readQuery(request.head, request.bytes) { (context, word, value) throws(Problem) in
       if word.equals("epoch") {
         guard let number = value.asInteger, 0...Topology.highestRestoredEpoch ~= number else {
@@ -31,7 +39,12 @@ final class RestoreTask: HTTPTask, RequestTask {
         epoch = Epoch(UInt32(number))
         return
       }
-      guard word.equals("replace") else { throw context.unknownParameter(word, known: "replace and epoch") }
+      if word.equals("stage") {
+        guard value.equals("first") else { throw Problem(.invalid, "stage must be first.") }
+        stage = .first
+        return
+      }
+      guard word.equals("replace") else { throw context.unknownParameter(word, known: "replace, epoch and stage") }
       guard let flag = value.asBoolean else { throw Problem(.invalid, "replace must be true or false.") }
       replaces = flag
     }
@@ -52,7 +65,7 @@ final class RestoreTask: HTTPTask, RequestTask {
       throw Problem(.unavailable, "Nothing was written: the cluster is raising its revisions. Try again shortly.")
     }
     guard !(0..<context.shard.coreCount).contains(where: { context.shard.isOverloaded($0) }) else { throw .overloaded }
-    self.restore = restore
+    (self.restore, self.stage, isBeforeData) = (restore, stage, stage == .first || count > 0)
     super.init(request.entry)
   }
 
@@ -66,15 +79,12 @@ final class RestoreTask: HTTPTask, RequestTask {
       var settings = try MapSettings(text)
       let isDefault = name.equals("default")
       let current = context.maps.settings(of: isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : name)
-      settings.version = current.version
       // With fewer copies than the map counts, writes wait for as many nodes as they would have.
       if let copies = context.cluster.view?.topology?.copies {
         settings.replicas = min(settings.replicas, UInt16(copies))
       }
-      // A deleted map keeps its entry and version, so only the values show whether it has settings.
-      if settings != current, current.isDefault || restore.replaces {
-        restore.maps.append(([UInt8](name), settings))
-      }
+      let map: RestoredSettings = RestoredSettings(name: isDefault ? [] : Array(name), saved: settings)
+      if map.final(over: current, replaces: restore.replaces) != nil { restore.maps.append(map) }
       return 0
     case .records(var records):
       var count = 0
@@ -133,10 +143,26 @@ final class RestoreTask: HTTPTask, RequestTask {
 
   /// Takes the next step, when nothing is pending.
   private func advance(_ context: inout some TaskHost) {
-    if failure == nil, let next = restore.maps.popLast() { return set(next.name, next.settings, &context) }
+    while failure == nil, let map: RestoredSettings = restore.maps.popLast() {
+      let current: MapSettings = map.name.withUnsafeBytes { context.maps.settings(of: $0) }
+      guard let final: MapSettings = map.final(over: current, replaces: restore.replaces) else { continue }
+      // An older node would not complete provisional settings.
+      guard isBeforeData, context.cluster.permits(.diskSets) else { return set(map.name, final, &context) }
+      let settings: MapSettings = RestoredSettings.provisional(final, canSync: Self.canSync(&context))
+      if settings != final, stage != .first { provisional.append(map) }
+      return set(map.name, settings, &context)
+    }
     if failure == nil { submitWrites(&context) }
     guard pending == 0 else { return }
+    guard provisional.isEmpty else {
+      (restore.maps, provisional, isBeforeData) = (provisional, [], false)
+      return advance(&context)
+    }
     if let failure { finish(failure, &context) } else { finish(restore.text, &context) }
+  }
+
+  private static func canSync(_ context: inout some TaskHost) -> Bool {
+    context.cluster.view?.topology?.usesDiskSets == true && !context.cluster.isRestoring
   }
 
   private func set(_ map: [UInt8], _ settings: MapSettings, _ context: inout some TaskHost) {

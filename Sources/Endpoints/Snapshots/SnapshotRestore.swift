@@ -16,7 +16,7 @@ final class SnapshotRestore {
   /// Which clock the expiries refer to.
   private(set) var origin = SnapshotOrigin(time: 0)
   /// Settings of maps that are yet to be set.
-  var maps: [(name: [UInt8], settings: MapSettings)] = []
+  var maps: [RestoredSettings] = []
   /// Whether it has messages of logs.
   var hasLogs = false
   private var counts = RestoreCounts()

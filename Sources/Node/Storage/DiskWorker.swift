@@ -293,20 +293,18 @@ package final class DiskWorker {
 
   /// Waits for as long as it takes while the cluster is unavailable or full.
   private func continueRestore(hasResponse: Bool, wall: UInt64) throws(StorageError) -> Step {
-    if hasResponse, response.status < 500 {
-      guard loader!.handle(status: response.status, body: response.body) else {
-        throw StorageError(problemDetail(response.body))
-      }
+    if hasResponse, loader!.handle(status: response.status, body: response.body) {
       for warning in exchange(&loader!.warnings, with: []) { warn(warning) }
       (retriedFor, hasWarned) = (0, false)
       return try sendNextRequest(wall: wall)
     }
+    guard !hasResponse || response.status >= 500 else { throw StorageError(problemDetail(response.body)) }
     let isTransient = !hasResponse || response.status == 503 || response.status == 504
     if !hasWarned, !isTransient || retriedFor >= Self.warningDelay {
       hasWarned = true
-      let noMemory = "a node's memory is full. Add nodes, or restart with a larger --memory."
+      let remedy: String = response.status == 507 ? " Add nodes, or restart with a larger --memory." : ""
       let reason = hasResponse ? problemDetail(response.body) : "this node does not respond."
-      warn("the restore is waiting: \(response.status == 507 ? noMemory : reason)")
+      warn("the restore is waiting: \(reason)\(remedy)")
     }
     // The pauses double from 20 ms to a second.
     let pause = isTransient ? min(retriedFor + 20_000_000, 1_000_000_000) : 1_000_000_000

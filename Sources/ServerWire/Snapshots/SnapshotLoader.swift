@@ -21,7 +21,8 @@ package struct SnapshotLoader {
   private enum Item {
     /// Raises the cluster's revisions above an epoch. Without one it only checks that the node can restore.
     case epoch(Epoch?)
-    case settings(map: [UInt8], json: [UInt8])
+    /// Settings that could refuse the data are sent twice: as provisional ones before it, and again after it.
+    case settings(map: [UInt8], json: [UInt8], isProvisional: Bool)
     case records(ArraySlice<RecordView>)
     case results([(partition: PartitionID, bytes: UnsafeRawBufferPointer)])
     case log(LogPiece, isFirst: Bool)
@@ -42,6 +43,8 @@ package struct SnapshotLoader {
   /// of such maps are written in a pass of their own, before all settings.
   private var isFirstPass: Bool
   private var queue: [Item]
+  /// What follows the last block.
+  private var closing: [Item] = []
   /// Short records and results of idempotency keys that are not in the queue yet, and their bytes.
   private var records: [RecordView] = []
   private var recordBytes = 0
@@ -107,9 +110,9 @@ package struct SnapshotLoader {
   ///
   /// - Parameter now: the machine's time, in milliseconds since 1970.
   package mutating func request(now: UInt64) throws(StorageError) -> Request? {
-    while !queue.isEmpty || cursor != nil {
+    while !queue.isEmpty || cursor != nil || !closing.isEmpty {
       guard let item = queue.first else {
-        try readBlock()
+        if cursor == nil { swap(&queue, &closing) } else { try readBlock() }
         continue
       }
       if let request = request(for: item, now: file.info.origin.clusterTime(atMachineTime: now)) { return request }
@@ -123,7 +126,10 @@ package struct SnapshotLoader {
     let query = replaces ? "?replace=true" : ""
     switch item {
     case .epoch(let epoch): return post(epoch.map { "?epoch=\($0.rawValue)" } ?? "") { _, _ in }
-    case .settings(let map, let json): return post(query) { $0.append(map: map, settings: json, to: &$1) }
+    case .settings(let map, let json, let isProvisional):
+      return post(isProvisional ? "?stage=first&replace=\(replaces)" : query) {
+        $0.append(map: map, settings: json, to: &$1)
+      }
     case .records(let records): return post(query) { $0.append(records: records, to: &$1) }
     case .results(let results):
       return post(query, hasResults: true) { writer, body in
@@ -183,8 +189,11 @@ package struct SnapshotLoader {
   }
 
   private mutating func followUps(_ item: Item, status: Int, body: [UInt8]) -> [Item]? {
-    let isRefused = Self.itemRefusals.contains(status)
+    let isRefused: Bool = Self.isRefusal(of: item, status: status, body: body)
     switch item {
+    case .settings(let map, let json, isProvisional: true) where status == 400:
+      // Nodes before 0.5.0 know no stages.
+      return [.settings(map: map, json: json, isProvisional: false)]
     case .epoch(let epoch):
       // Nodes of 0.2.0 can't raise revisions.
       if epoch != nil, status == 400 || status == 409 { return [.epoch(nil)] }
@@ -208,15 +217,25 @@ package struct SnapshotLoader {
       guard status == 200, let counts = Self.counts(in: body) else { return nil }
       (written, kept, expired) = (written + counts.written, kept + counts.kept, expired + counts.expired)
       if case .log = item, counts.kept > 0 { logResult = .kept }
+      if case .settings(let map, let json, isProvisional: true) = item {
+        closing.insert(.settings(map: map, json: json, isProvisional: false), at: 0)
+      }
     }
     return []
+  }
+
+  /// The settings that a map has kept can refuse an item too: `sync` without disks, and a quota.
+  private static func isRefusal(of item: Item, status: Int, body: [UInt8]) -> Bool {
+    if case .value = item, status == 409 { return true }
+    // Only the message tells a full map from a full node.
+    return itemRefusals.contains(status) || status == 507 && body.firstRange(of: "its quota".utf8) != nil
   }
 
   private mutating func report(_ item: Item, _ reason: String) {
     var (name, count) = ("", 1)
     switch item {
     case .epoch: preconditionFailure("raising revisions is not an item of the file")
-    case .settings(let map, _): name = "settings of map \(quoted(map))"
+    case .settings(let map, _, _): name = "settings of map \(quoted(map))"
     case .records(let records): name = records[records.startIndex].label
     case .value(let record, _), .check(let record, _): name = record.label
     case .results: (name, count) = ("results of idempotency keys", 0)
@@ -262,7 +281,8 @@ package struct SnapshotLoader {
     case .map(let name, let settings):
       let timeToLive = JSONValue.string("ttl", in: settings) ?? "0"
       if timeToLive.contains(where: { $0.isNumber && $0 != "0" }) { expiringMaps.insert([UInt8](name)) }
-      queue.append(.settings(map: [UInt8](name), json: [UInt8](settings)))
+      let mayRefuse: Bool = [#""quota""#, #""sync""#].contains { settings.firstRange(of: $0.utf8) != nil }
+      queue.append(.settings(map: [UInt8](name), json: [UInt8](settings), isProvisional: mayRefuse))
     case .log(var chunk):
       if !isFounding { chunk.base = 0 }
       queue.append(.log(chunk, isFirst: chunk.name != lastLog))
