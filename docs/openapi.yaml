@@ -1476,6 +1476,10 @@ paths:
                   kept:
                     type: integer
                     minimum: 0
+                  kept_modes:
+                    description: The number of maps that kept their mode, since the saved one would hide their keys.
+                    type: integer
+                    minimum: 1
                   expired:
                     type: integer
                     minimum: 0

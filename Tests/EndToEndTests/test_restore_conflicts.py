@@ -77,3 +77,19 @@ def test_an_existing_quota_refuses_only_the_keys_of_its_map(start, file):
     done = Commands(target).run("restore", file)
     assert done.returncode == 1 and b"quota" in done.stderr and b"40 failed" in done.stdout
     assert count(target, "/v1/maps/other") == 100
+
+
+@pytest.mark.parametrize("mode", ["atomic", "cache"])
+def test_a_restored_mode_does_not_hide_existing_keys(start, file, mode):
+    node = start()
+    saved = configure(node, MAP, mode=mode, quota="1MiB")
+    put(node, f"{MAP}/old", b"1")
+    Commands(node)("snapshot", file)
+    call(node, "DELETE", MAP)
+    put(node, f"{MAP}/new", b"2")
+    done = Commands(node).run("restore", file, "--map", "m")
+    assert (get(node, f"{MAP}/old"), get(node, f"{MAP}/new")) == (b"1", b"2")
+    assert done.returncode == 0 and b"keeps the mode" in done.stderr
+    assert settings(node) == saved | {"mode": "replicated"}
+    Commands(node)("restore", file, "--replace")
+    assert settings(node) == saved

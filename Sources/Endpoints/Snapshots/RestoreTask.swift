@@ -18,8 +18,9 @@ final class RestoreTask: HTTPTask, RequestTask {
   private var pending = 0
   private var failure: SavedFailure?
 
-  /// The element of a change of settings. That of a write is its number of records.
+  /// The elements of a change of settings and of a `KeyProbe`. That of a write is its number of records.
   private static var settings: Int { Int(UInt32.max) }
+  private static var probe: Int { settings - 1 }
 
   init(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
     let connection = request.entry.connection
@@ -129,6 +130,8 @@ final class RestoreTask: HTTPTask, RequestTask {
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
     if element == Self.settings {
       if result.status.isError { failure = SavedFailure(result) }
+    } else if element == Self.probe {
+      if result.status.isError { failure = SavedFailure(result) } else { noteProbe(hasKeys: result.status == .ok) }
     } else {
       didReceiveElement(&context)
       count(result, records: element)
@@ -146,6 +149,7 @@ final class RestoreTask: HTTPTask, RequestTask {
     while failure == nil, let map: RestoredSettings = restore.maps.popLast() {
       let current: MapSettings = map.name.withUnsafeBytes { context.maps.settings(of: $0) }
       guard let final: MapSettings = map.final(over: current, replaces: restore.replaces) else { continue }
+      if final.mode.hidesKeys(of: current.mode), !map.isEmpty, protectsKeys(&context) { return probe(map, &context) }
       // An older node would not complete provisional settings.
       guard isBeforeData, context.cluster.permits(.diskSets) else { return set(map.name, final, &context) }
       let settings: MapSettings = RestoredSettings.provisional(final, canSync: Self.canSync(&context))
@@ -159,6 +163,30 @@ final class RestoreTask: HTTPTask, RequestTask {
       return advance(&context)
     }
     if let failure { finish(failure, &context) } else { finish(restore.text, &context) }
+  }
+
+  /// A cluster that is being founded with the snapshot has no other keys.
+  private func protectsKeys(_ context: inout some TaskHost) -> Bool {
+    !restore.replaces && context.cluster.permits(.rangeQueries)
+      && (!context.cluster.isRestoring || context.cluster.view?.topology?.isFoundedFromJournals == true)
+  }
+
+  /// Puts a map without settings back, until it is known whether it has keys.
+  private func probe(_ map: RestoredSettings, _ context: inout some TaskHost) {
+    let task: KeyProbe
+    do { task = try KeyProbe(map.name, &context) } catch { return finish(OperationResult(error), &context) }
+    restore.maps.append(map)
+    pending += 1
+    task.replyTo = target(element: Self.probe, &context)
+    task.start(&context)
+  }
+
+  private func noteProbe(hasKeys: Bool) {
+    let last: Int = restore.maps.count - 1
+    restore.maps[last].isEmpty = !hasKeys
+    guard hasKeys else { return }
+    restore.maps[last].saved.mode = .replicated
+    restore.keptModes += 1
   }
 
   private static func canSync(_ context: inout some TaskHost) -> Bool {

@@ -9,6 +9,8 @@ struct RestoredSettings {
   /// Empty for the default map.
   let name: [UInt8]
   var saved: MapSettings
+  /// Whether the map is known to have no keys that the saved mode would hide.
+  var isEmpty: Bool = false
 
   /// In bytes; more than any cluster has.
   private static var provisionalQuota: UInt64 { 999_999_999_999_999 }

@@ -17,6 +17,8 @@ final class SnapshotRestore {
   private(set) var origin = SnapshotOrigin(time: 0)
   /// Settings of maps that are yet to be set.
   var maps: [RestoredSettings] = []
+  /// The number of maps that keep their mode, because the saved one would hide their keys.
+  var keptModes: Int = 0
   /// Whether it has messages of logs.
   var hasLogs = false
   private var counts = RestoreCounts()
@@ -120,6 +122,7 @@ final class SnapshotRestore {
       $0.add("written", counts.written)
       $0.add("kept", counts.kept)
       $0.add("expired", counts.expired)
+      if keptModes > 0 { $0.add("kept_modes", keptModes) }
     }
     return json.finish()
   }

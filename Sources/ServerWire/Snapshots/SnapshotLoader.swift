@@ -217,6 +217,9 @@ package struct SnapshotLoader {
       guard status == 200, let counts = Self.counts(in: body) else { return nil }
       (written, kept, expired) = (written + counts.written, kept + counts.kept, expired + counts.expired)
       if case .log = item, counts.kept > 0 { logResult = .kept }
+      if case .settings(let map, _, _) = item, counts.keptModes > 0 {
+        warnings.append("map \(quoted(map)) keeps the mode replicated, since the snapshot's mode would hide its keys.")
+      }
       if case .settings(let map, let json, isProvisional: true) = item {
         closing.insert(.settings(map: map, json: json, isProvisional: false), at: 0)
       }
@@ -248,16 +251,17 @@ package struct SnapshotLoader {
     if refusals <= Self.maximumWarnings { warnings.append("not restored: \(name): \(reason)") }
   }
 
-  private static func counts(in body: [UInt8]) -> (written: Int, kept: Int, expired: Int)? {
+  private static func counts(in body: [UInt8]) -> (written: Int, kept: Int, expired: Int, keptModes: Int)? {
     body.withUnsafeBytes { text in
       guard let document = try? JSONValue(validating: text), document.kind == .object else { return nil }
-      var counts = (written: 0, kept: 0, expired: 0)
+      var counts = (written: 0, kept: 0, expired: 0, keptModes: 0)
       var members = document.members()
       while let member = members.next() {
         let count = Int(member.value.integer ?? 0)
         if member.name.isString("written") { counts.written = count }
         if member.name.isString("kept") { counts.kept = count }
         if member.name.isString("expired") { counts.expired = count }
+        if member.name.isString("kept_modes") { counts.keptModes = count }
       }
       return counts
     }
