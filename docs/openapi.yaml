@@ -1445,9 +1445,10 @@ paths:
           in: query
           description: |
             For a restore in several requests. `first` defers settings that could refuse data until they are sent again.
+            `last` waits until all data is on disk, if the cluster has data directories and a map with `sync`.
           schema:
             type: string
-            enum: [first]
+            enum: [first, last]
         - name: replace
           in: query
           description: Whether to replace existing keys, logs and settings.

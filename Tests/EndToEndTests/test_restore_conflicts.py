@@ -93,3 +93,17 @@ def test_a_restored_mode_does_not_hide_existing_keys(start, file, mode):
     assert settings(node) == saved | {"mode": "replicated"}
     Commands(node)("restore", file, "--replace")
     assert settings(node) == saved
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_keys_that_were_restored_into_a_synced_map_survive_a_crash(start, site, file, size):
+    source, nodes = start(), site.start(*range(size), every="off")
+    configure(source, MAP, mode="atomic")
+    store(source, MAP, [f"k{n}" for n in range(50)])
+    saved = configure(source, MAP, sync=True)
+    Commands(source)("snapshot", file)
+    put(nodes[0], "/first?sync=true", b"v")
+    Commands(nodes[0])("restore", file)
+    kill(nodes)
+    node = site.start(*range(size), every="off")[0]
+    assert (count(node, MAP), settings(node)) == (50, saved)

@@ -8,13 +8,15 @@ import Wire
 /// settings one by one, and then the owners get the records. Provisional settings are completed last.
 final class RestoreTask: HTTPTask, RequestTask {
   /// The role of the request in a restore that takes several.
-  private enum Stage { case whole, first }
+  private enum Stage { case whole, first, last }
 
   private let restore: SnapshotRestore
   private let stage: Stage
   /// Whether data follows the settings that are being set, and the maps to complete after it.
   private var isBeforeData: Bool
   private var provisional: [RestoredSettings] = []
+  /// Ends a restore in a cluster with synced maps, since its writes do not wait for the disks.
+  private var barrier: SyncBarrier = SyncBarrier(map: [])
   private var pending = 0
   private var failure: SavedFailure?
 
@@ -41,8 +43,8 @@ final class RestoreTask: HTTPTask, RequestTask {
         return
       }
       if word.equals("stage") {
-        guard value.equals("first") else { throw Problem(.invalid, "stage must be first.") }
-        stage = .first
+        stage = value.equals("first") ? .first : .last
+        guard stage == .first || value.equals("last") else { throw Problem(.invalid, "stage must be first or last.") }
         return
       }
       guard word.equals("replace") else { throw context.unknownParameter(word, known: "replace, epoch and stage") }
@@ -162,6 +164,8 @@ final class RestoreTask: HTTPTask, RequestTask {
       (restore.maps, provisional, isBeforeData) = (provisional, [], false)
       return advance(&context)
     }
+    if failure == nil, stage == .last { submitBarrier(&context) }
+    guard pending == 0 else { return }
     if let failure { finish(failure, &context) } else { finish(restore.text, &context) }
   }
 
@@ -209,6 +213,18 @@ final class RestoreTask: HTTPTask, RequestTask {
     let time = restore.origin.clusterTime(atMachineTime: context.cluster.machineTime(context.wall))
     let (inRuns, withResults) = (context.cluster.permits(.restarts), context.cluster.isRestoring)
     let writes = restore.takeWrites(at: time, maps: context.maps, inRuns: inRuns, withResults: withResults)
+    send(writes, &context)
+  }
+
+  /// Does nothing when it is called again.
+  private func submitBarrier(_ context: inout some TaskHost) {
+    guard Self.canSync(&context), context.maps.entries.contains(where: \.settings.syncs) else { return }
+    var writes: [SnapshotRestore.Write] = []
+    while let operation: Operation = barrier.next(&context.turn.scratch) { writes.append((operation, 0)) }
+    send(writes, &context)
+  }
+
+  private func send(_ writes: [SnapshotRestore.Write], _ context: inout some TaskHost) {
     // One more, so that a result that arrives during the loop doesn't finish the task.
     pending += 1 + writes.count
     for write in writes {

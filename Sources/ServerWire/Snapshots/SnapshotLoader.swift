@@ -30,6 +30,8 @@ package struct SnapshotLoader {
     case value(RecordView, isLegacy: Bool)
     /// Checks whether a long value that was refused exists already.
     case check(RecordView, refusal: String)
+    /// Waits for the disks if the cluster has synced maps.
+    case end
   }
 
   private enum LogResult { case written, kept, failed }
@@ -93,6 +95,7 @@ package struct SnapshotLoader {
     cursor = try file.blocks()
     isFirstPass = file.info.modes.values.contains("checked")
     queue = [.epoch(epoch)]
+    if !isFounding { closing = [.end] }
   }
 
   /// The keys and messages that were selected so far, whatever became of them.
@@ -130,6 +133,7 @@ package struct SnapshotLoader {
       return post(isProvisional ? "?stage=first&replace=\(replaces)" : query) {
         $0.append(map: map, settings: json, to: &$1)
       }
+    case .end: return post("?stage=last") { _, _ in }
     case .records(let records): return post(query) { $0.append(records: records, to: &$1) }
     case .results(let results):
       return post(query, hasResults: true) { writer, body in
@@ -194,6 +198,7 @@ package struct SnapshotLoader {
     case .settings(let map, let json, isProvisional: true) where status == 400:
       // Nodes before 0.5.0 know no stages.
       return [.settings(map: map, json: json, isProvisional: false)]
+    case .end: guard status == 200 || status == 400 else { return nil }
     case .epoch(let epoch):
       // Nodes of 0.2.0 can't raise revisions.
       if epoch != nil, status == 400 || status == 409 { return [.epoch(nil)] }
@@ -237,7 +242,7 @@ package struct SnapshotLoader {
   private mutating func report(_ item: Item, _ reason: String) {
     var (name, count) = ("", 1)
     switch item {
-    case .epoch: preconditionFailure("raising revisions is not an item of the file")
+    case .epoch, .end: preconditionFailure("the request is not an item of the file")
     case .settings(let map, _, _): name = "settings of map \(quoted(map))"
     case .records(let records): name = records[records.startIndex].label
     case .value(let record, _), .check(let record, _): name = record.label
