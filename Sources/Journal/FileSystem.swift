@@ -11,6 +11,8 @@ package protocol FileSystem: AnyObject {
   func createDraft(_ path: String) throws(StorageError) -> any Draft
   /// Renames a file within its directory, durably.
   func rename(_ path: String, to name: String) throws(StorageError)
+  /// Writes the beginning of a file, which is created if necessary. It does not wait for the disk, and ignores errors.
+  func writeHint(_ path: String, _ bytes: [UInt8])
   func remove(_ path: String)
   /// Whether a file is known not to exist.
   func isMissing(_ path: String) -> Bool
@@ -44,6 +46,9 @@ package protocol RandomAccessFile: AnyObject {
 }
 
 extension FileSystem {
+  /// A hint may be lost.
+  package func writeHint(_ path: String, _ bytes: [UInt8]) {}
+
   /// Replaces a small file atomically and durably.
   package func replace(_ path: String, with bytes: [UInt8]) throws(StorageError) {
     let draft = try createDraft(path)

@@ -50,10 +50,14 @@ final class JournalFiles {
     if list.segments.last?.isOpen == true { list.isSealed = false }
     nextNumber = (list.segments.last?.number ?? 0) &+ 1
     firstOwn = nextNumber
+    let hint: [UInt8] = files.read(hintPath) ?? []
+    for position in list.segments.indices { list.segments[position].adopt(lengthHint: hint) }
   }
 
   private func path(_ segment: JournalSegment) -> String { "\(directory)/\(segment.name)" }
 
+  /// It sorts before the segments, so that a copy of a running node's files in that order has no hint that is ahead.
+  private var hintPath: String { "\(directory)/durable" }
   private var reservePath: String { "\(directory)/reserve" }
   private var promisePath: String { "\(directory)/\(RunPromise.fileName)" }
 
@@ -229,6 +233,12 @@ final class JournalFiles {
 
   /// The size of the segment that is appended to.
   var openLength: Int { openFile == nil ? 0 : list.segments.last!.length }
+
+  /// Records how much of the open segment is synced, so that a scan can tell truncation from a torn tail.
+  func storeLengthHint() {
+    guard openFile != nil, !bug.is(.skipsJournalSync), !bug.is(.retriesFailedSync) else { return }
+    files.writeHint(hintPath, list.segments.last!.lengthHint)
+  }
 
   /// Makes the next entry begin a new segment.
   func closeSegment() {

@@ -228,6 +228,7 @@ package final class JournalWorker {
     }
     unreviewedBytes += commit.submittedBytes
     if now >= nextReview || status.limit != nil || unreviewedBytes > min(1 << 20, status.freeBytes / 32) {
+      files.storeLengthHint()
       try review(now)
     }
   }
@@ -285,6 +286,7 @@ package final class JournalWorker {
     }
     guard isIdle, now >= syncPointAt else { return }
     syncPointAt = .max
+    files.storeLengthHint()
     try writeSyncPoint()
     try review(now)
   }

@@ -14,7 +14,7 @@ struct JournalPosition: Comparable {
 struct JournalSegment: Equatable {
   let number: UInt32
   let salt: UInt64
-  /// Its synced bytes. While it is open, the file `journal` does not know them.
+  /// Its synced bytes. While it is open, only its `lengthHint` records them.
   var length = 0
   var isOpen = true
   var isDamaged = false
@@ -31,6 +31,22 @@ extension JournalSegment {
     guard parts.count == 3, let number = UInt32(parts[1]), let salt = UInt64(parts[2], radix: 16) else { return nil }
     self.init(number: number, salt: salt)
     guard self.name == name else { return nil }
+  }
+
+  /// The contents of the file `durable`: the length, and a checksum that holds only for this segment.
+  var lengthHint: [UInt8] {
+    var writer: BeaconWriter = BeaconWriter()
+    writer.u32(UInt32(length))
+    writer.u32(number)
+    writer.u64(writer.bytes.withUnsafeBytes { xxh3($0.baseAddress, count: $0.count, seed: salt) })
+    return writer.bytes
+  }
+
+  /// Takes the length from a hint, unless that is damaged or belongs to another segment.
+  mutating func adopt(lengthHint hint: [UInt8]) {
+    var hinted: JournalSegment = self
+    hinted.length = hint.prefix(4).reversed().reduce(0) { $0 << 8 | Int($1) }
+    if isOpen, hinted.lengthHint == hint { self = hinted }
   }
 }
 

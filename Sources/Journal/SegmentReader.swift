@@ -26,8 +26,10 @@ final class SegmentReader {
   /// - Parameter file: nil if it is missing.
   init(_ segment: JournalSegment, _ file: (any RandomAccessFile)?) {
     (self.segment, self.file) = (segment, file)
-    if segment.isOpen { self.segment.length = min(file?.length ?? EntryHeader.size, Int(UInt32.max) - 1) }
-    synced = segment.isOpen && file != nil ? 0 : self.segment.length
+    if segment.isOpen {
+      self.segment.length = max(segment.length, min(file?.length ?? EntryHeader.size, Int(UInt32.max) - 1))
+    }
+    synced = file != nil ? segment.length : self.segment.length
   }
 
   deinit { buffer.deallocate() }

@@ -70,6 +70,13 @@ final class SystemFiles: FileSystem {
     do { try DraftFile.rename(path, to: name) } catch { throw StorageError(error.description) }
   }
 
+  func writeHint(_ path: String, _ bytes: [UInt8]) {
+    let descriptor: Int32 = Glibc.open(path, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0o600)
+    guard descriptor >= 0 else { return }
+    _ = write(descriptor, bytes, bytes.count)
+    close(descriptor)
+  }
+
   func remove(_ path: String) { unlink(path) }
 
   func isMissing(_ path: String) -> Bool { access(path, F_OK) != 0 && errno == ENOENT }

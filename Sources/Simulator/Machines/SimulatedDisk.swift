@@ -93,6 +93,8 @@ final class SimulatedDisk: FileSystem {
   private var files: [String: File] = [:]
   /// Files whose removal is not durable yet, because the directory has not been synced since.
   private var removed: [(path: String, file: File)] = []
+  /// The newest hint always survives a power failure, which is the case that could report false damage.
+  private var hints: [String: [UInt8]] = [:]
   var isFull = false
   /// Whether the free space is below the journal's reserve.
   var isNearlyFull: Bool = false
@@ -163,6 +165,7 @@ final class SimulatedDisk: FileSystem {
       (file.bytes, file.synced) = (original.bytes, original.synced)
       return file
     }
+    copy.hints = hints
     return copy
   }
 
@@ -210,7 +213,9 @@ final class SimulatedDisk: FileSystem {
 
   func isMissing(_ path: String) -> Bool { files[path] == nil }
 
-  func read(_ path: String) -> [UInt8]? { files[path]?.bytes }
+  func read(_ path: String) -> [UInt8]? { files[path]?.bytes ?? hints[path] }
+
+  func writeHint(_ path: String, _ bytes: [UInt8]) { if !hasLostPower, !isFull { hints[path] = bytes } }
 
   func map(_ path: String) throws(StorageError) -> any FileContents {
     guard let file = files[path] else { throw StorageError("cannot read \(path): No such file or directory") }

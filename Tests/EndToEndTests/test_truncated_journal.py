@@ -1,0 +1,40 @@
+"""Journals whose open segment has lost synced data at its end."""
+
+import pytest
+
+from data_directories import awaited, get, kill, put
+from node import run_kvd, until
+
+
+def locate(site, text):
+    """The segment of the first node that has a text, and the offset of its block."""
+    path, = (path for path in site.files(0, "journal-*") if text in path.read_bytes())
+    return path, path.read_bytes().index(text) // 4096 * 4096
+
+
+def crash_after_recording(site):
+    node, = site.start(0, every="off")
+    put(node, "/k?sync=true", b"victim")
+    path, offset = locate(site, b"victim")
+    hint = path.with_name("durable")
+    until(lambda: not hint.exists() or int.from_bytes(hint.read_bytes()[:4], "little") > offset, "it is recorded")
+    kill([node])
+    return path, offset
+
+
+@pytest.mark.parametrize("fault", ["cut", "zeroed", "emptied"])
+def test_a_lost_end_is_damage(site, fault):
+    path, offset = crash_after_recording(site)
+    data = path.read_bytes()
+    path.write_bytes({"cut": data[:offset], "zeroed": data[:offset].ljust(len(data), b"\0"), "emptied": b""}[fault])
+    assert run_kvd("inspect", str(path.parent)).returncode == 1
+    node, = site.start(0, every="off", is_ready=False)
+    until(lambda: "kvd recover" in awaited(node), "it asks the operator", 30)
+
+
+def test_a_torn_tail_and_a_torn_record_of_the_length_are_no_damage(site):
+    path, _ = crash_after_recording(site)
+    path.write_bytes(path.read_bytes() + b"torn" * 100)
+    assert run_kvd("inspect", str(path.parent)).returncode == 0
+    path.with_name("durable").write_bytes(b"\xff" * 16)
+    assert get(site.start(0, every="off")[0], "/k") == b"victim"
