@@ -38,3 +38,18 @@ def test_a_torn_tail_and_a_torn_record_of_the_length_are_no_damage(site):
     assert run_kvd("inspect", str(path.parent)).returncode == 0
     path.with_name("durable").write_bytes(b"\xff" * 16)
     assert get(site.start(0, every="off")[0], "/k") == b"victim"
+
+
+def test_a_late_journal_with_slightly_later_writes_is_kept(site):
+    nodes = site.start(0, 1, 2, every="off")
+    put(nodes[0], "/k?sync=true&w=all", b"first")
+    kill(nodes[2:])
+    for value in [b"second"] + [b"victim"] * 10:
+        put(nodes[0], "/k?sync=true", value)
+    kill(nodes[:2])
+    path, offset = locate(site, b"victim")
+    path.write_bytes(path.read_bytes()[:offset])
+    path.with_name("durable").unlink(missing_ok=True)
+    site.start(0, 2, every="off")
+    site.start(1, every="off")
+    until(lambda: any(b"victim" in path.read_bytes() for path in site.files(1, "*.before-loss")), "it is set aside", 20)

@@ -24,7 +24,7 @@ struct JournalKeeper {
   private(set) var hasInherited = false
   private var hasBarrier = false
   private var keepsInherited = false
-  /// Whether the cluster has resumed without this journal, from data that is clearly older.
+  /// Whether the cluster has resumed without this journal, from data that may be older.
   private var isAhead: Bool = false
   private var recordedVersion: UInt64?
   /// The clock error in the last manifest, in milliseconds.
@@ -162,10 +162,11 @@ struct JournalKeeper {
         topology.history.contains(rank, run: previous.history.runs[0].id) == true
         && !topology.history.predates(durable: contents.manifest!.durableRank) || topology.hasRepeated(previous)
       (self.isAncestor, hasInherited) = (isAncestor, isAncestor && rank.generation >= topology.journalBase)
-      isAhead = !topology.isRestoring && topology.hasResumed(before: contents)
+      let isRolledBack: Bool = topology.hasRolledBack(contents.rank, since: previous)
+      isAhead = isRolledBack || !topology.isRestoring && topology.hasResumed(before: contents)
       // Otherwise a snapshot replaces it, once that is restored.
       guard hasInherited || !isAncestor || !topology.isRestoring else { return }
-      suffix = !isAncestor ? ".ignored" : topology.hasLostData(since: contents) ? ".before-loss" : nil
+      suffix = !isAncestor ? ".ignored" : isRolledBack || topology.hasLostData(since: contents) ? ".before-loss" : nil
     } else if suffix == nil, let promise: RunPromise = contents.promise {
       // The process ended before its first manifest, but its copies may be in a disk set already.
       hasInherited = promise.isPart(of: topology.history) && promise.generation >= topology.journalBase
@@ -193,6 +194,13 @@ extension Topology {
       other != own && members[Int(other)]?.journal == journal
         && partitions.contains { $0.owner == other && $0.synced.contains(own) }
     }
+  }
+
+  /// Whether a recovery that a journal has missed returned to a point before its last change. There is no margin: even
+  /// synced writes may be missing, if another disk has lost them unnoticed.
+  fileprivate func hasRolledBack(_ lastChange: SnapshotRank, since previous: Topology) -> Bool {
+    let known: SnapshotRank = previous.recovery.rollbacks.last?.end ?? .none
+    return recovery.rollbacks.contains { $0.end > known && $0.start < lastChange }
   }
 
   /// Whether a journal has changes beyond the second that a restart may lose.
