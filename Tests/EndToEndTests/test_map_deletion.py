@@ -272,3 +272,10 @@ def test_names_that_are_gone_leave_no_records_on_six_nodes(io):
         for node in nodes:
             assert call(node, "GET", "/v1/logs")["logs"] == []
             assert [(each["name"], each["keys"]) for each in call(node, "GET", "/v1/maps")["maps"]] == [("default", 0)]
+
+
+@pytest.mark.parametrize("query", ["&", "&w=1", "w=1&", "w=1&&limit=5"])
+def test_an_empty_parameter_does_not_delete_the_map(node, map_path, query):
+    assert node.call("PUT", f"{map_path}/k", b"v").status == 201
+    assert node.call("DELETE", f"{map_path}?{query}").status == 400
+    assert node.call("DELETE", f"{map_path}?{query}&prefix=k").json()["deleted"] == 1

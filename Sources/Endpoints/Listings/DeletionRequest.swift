@@ -18,8 +18,6 @@ struct DeletionRequest {
   init(_ name: UnsafeRawBufferPointer, _ http: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
     map = name.equals("default") ? [] : Array(name)
     guard http.body.isEmpty else { throw Problem(.invalid, "DELETE takes no body. Give the prefix in the query.") }
-    // The query of a script may be an unset variable.
-    guard !http.head.pointee.hasQuery || http.head.pointee.query.count > 0 else { throw .emptyPrefix }
     var template: Operation = Operation(kind: .delete, key: KeyRef(name))
     try context.readQuery(http.head, http.bytes) { (context, word, value) throws(Problem) in
       if word.equals("prefix") {
@@ -39,7 +37,14 @@ struct DeletionRequest {
       }
     }
     options = template.options
-    if listing.prefix.isEmpty { try context.connections.access.check(http.entry.connection, .admin, name) }
+    guard listing.prefix.isEmpty else { return }
+    if http.head.pointee.hasQuery {
+      // Any part of a script's query may be an unset variable.
+      let query: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: http.bytes, slice: http.head.pointee.query)
+      guard !query.split(separator: UInt8(ascii: "&"), omittingEmptySubsequences: false).contains(where: \.isEmpty)
+      else { throw .emptyPrefix }
+    }
+    try context.connections.access.check(http.entry.connection, .admin, name)
   }
 
   /// Reads the operation `deleteKeys`.
