@@ -1866,7 +1866,7 @@ paths:
                       type: object
                       required: [node, run]
                       properties:
-                        node: {type: string, description: This node's name or another node's peer address.}
+                        node: {type: string, description: The node's name or else its peer address.}
                         run: {type: string, description: Identifies the run of the cluster that wrote the data.}
                         time: {type: integer, description: Time of the last change in milliseconds since 1970.}
                         keys: {type: integer, description: The approximate number of keys in the journal.}

@@ -53,3 +53,20 @@ def test_a_late_journal_with_slightly_later_writes_is_kept(site):
     site.start(0, 2, every="off")
     site.start(1, every="off")
     until(lambda: any(b"victim" in path.read_bytes() for path in site.files(1, "*.before-loss")), "it is set aside", 20)
+
+
+def test_recover_names_the_nodes_and_counts_their_latest_keys(site):
+    nodes = site.start(0, 1, 2, every="off")
+    put(nodes[0], "/k?sync=true&w=all", b"first")
+    kill(nodes[2:])
+    put(nodes[0], "/k?sync=true", b"victim")
+    for number in range(20):
+        put(nodes[0], f"/k{number}?sync=true", b"v")
+    kill(nodes[:2])
+    for path in site.files(0, "journal-*") + site.files(1, "journal-*"):
+        path.write_bytes(path.read_bytes().replace(b"victim", b"VICTIM"))
+    node, *_ = site.start(0, 1, 2, every="off", is_ready=False)
+    until(lambda: "is damaged" in awaited(node), "it names the cause", 30)
+    assert "in 1 partition:" in awaited(node)
+    saved = {each["node"]: each.get("keys") for each in node.call("GET", "/v1/cluster").json()["saved_data"]}
+    assert saved["n0"] == 21 and set(saved) <= {"n0", "n1", "n2"}

@@ -101,7 +101,7 @@ extension ClusterView {
     json.array("saved_data") { json in
       for (address, offer) in snapshots.savedData.sorted(by: { $0.offer.file > $1.offer.file }) {
         json.object {
-          $0.add("node", address.map { "\($0)" } ?? identity.name)
+          $0.add("node", address.map { snapshots.name(ofDirectory: offer.directory) ?? "\($0)" } ?? identity.name)
           $0.add("run", "\(offer.latest!.generation)-\(String(offer.run, radix: 16))")
           if let time: UInt64 = offer.latest?.time, time > 0, time < .max { $0.add("time", time) }
           if let keys: UInt64 = offer.keys { $0.add("keys", keys) }

@@ -118,9 +118,10 @@ extension ShardJournal {
       }
       var batch = exchange(&writer.batch, with: JournalQueue.Batch())
       if hasNew || !batch.bytes.isEmpty {
+        let keys: Int = shard.store.count
         channel!.update { queue in
           queue.submit(&batch, shard: index, now: now)
-          queue.lanes[index].isWaiting = true
+          (queue.lanes[index].isWaiting, queue.lanes[index].keys) = (true, keys)
           queue.expedite()
         }
       }

@@ -222,16 +222,13 @@ struct ShardJournal: ~Copyable {
     var batch = exchange(&writer.batch, with: JournalQueue.Batch())
     var held = PartitionSet()
     let (isStopping, lacksSpace): (Bool, Bool) = (shard.isShuttingDown, writer.lacksSpace)
-    var keys: Int = 0
-    for part in 0..<(finished == nil ? 0 : shard.partitions.count) {
-      keys += shard.store.count(of: shard.partition(part))
-    }
+    let keys: Int = shard.store.count
     let closing: DiskLayout.Step? = finished == nil ? nil : shard.closingStep
     channel!.update { queue in
       if !batch.bytes.isEmpty { queue.submit(&batch, shard: index, now: now) }
-      queue.lanes[index].behindSince = behindSince
+      (queue.lanes[index].behindSince, queue.lanes[index].keys) = (behindSince, keys)
       if let finished {
-        (queue.lanes[index].keys, queue.lanes[index].closing) = (keys, closing)
+        queue.lanes[index].closing = closing
         queue.lanes[index].lacksSpace = lacksSpace
         queue.lanes[index].roundVersion = isStopping ? .max : finished.version
       }

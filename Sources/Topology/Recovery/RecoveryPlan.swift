@@ -50,6 +50,7 @@ package struct RecoveryPlan {
     func nodes(_ condition: Recovery.Offer.Condition) -> String? {
       Self.names(offers.filter { $0.condition == condition }.compactMap { topology.member($0.node)?.label })
     }
+    let partitions: String = unsaved == 1 ? "1 partition" : "\(unsaved) partitions"
     let cause: String =
       if let names = nodes(.outOfMemory) {
         "The journal does not fit into the memory of \(names): restart with a larger --memory"
@@ -58,9 +59,9 @@ package struct RecoveryPlan {
       } else if unsaved == 0, let names = Self.names(unpromised.map(\.name)) {
         "The restart needs an intact, writable --data-dir on \(names): check the disks"
       } else if let names = nodes(.damaged) {
-        "The journal of \(names) is damaged in \(unsaved) partitions: start nodes with other copies"
+        "The journal of \(names) is damaged in \(partitions): start nodes with other copies"
       } else {
-        "The running nodes have too few copies of \(unsaved) partitions: start the nodes that had them"
+        "The running nodes have too few copies of \(partitions): start the nodes that had them"
       }
     obstacle = cause + ", or run kvd recover to use the available journals and snapshots."
   }

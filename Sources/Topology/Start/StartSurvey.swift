@@ -167,6 +167,11 @@ package struct StartSurvey: Sendable {
     ((own.map { [(nil, SnapshotOffer($0))] } ?? []) + heard.map { ($0.address, $0.offer) }).filter { $1.latest != nil }
   }
 
+  /// The name that the node with a directory had in this node's last cluster.
+  package func name(ofDirectory id: UInt64) -> String? {
+    own?.keepers.first { $0.directory == id && !$0.name.isEmpty }?.name
+  }
+
   /// Whether this node was the only member of its cluster, so that no other one has to be waited for.
   package var resumesAlone: Bool { own?.roster.allSeats.count == 1 && own?.keepers.count == 1 }
 
