@@ -18,9 +18,10 @@ def file(tmp_path):
 
 def test_a_drained_queue_does_not_finish_the_jobs_of_another_log(start, file):
     old = Queue(start()).configure(trim=True)
-    old.add(range(20))
+    old.add(["v" * 1000] * 20)
     old.drain()
-    until(lambda: " 0 messages" in Commands(old.node)("snapshot", file, "--force"), "the log is trimmed")
+    until(lambda: not call(old.node, "GET", old.path)["messages"], "the log is trimmed")
+    Commands(old.node)("snapshot", file)
     new = old.at(start())
     new.add(range(10))
     Commands(new.node)("restore", file)

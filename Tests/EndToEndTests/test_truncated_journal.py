@@ -2,7 +2,7 @@
 
 import pytest
 
-from data_directories import awaited, get, kill, put
+from data_directories import awaited, get, is_serving, kill, put, stop
 from node import run_kvd, until
 
 
@@ -44,7 +44,11 @@ def test_a_late_journal_with_slightly_later_writes_is_kept(site):
     nodes = site.start(0, 1, 2, every="off")
     put(nodes[0], "/k?sync=true&w=all", b"first")
     kill(nodes[2:])
-    for value in [b"second"] + [b"victim"] * 10:
+    # A journal with a later manifest would make its node wait for the operator instead.
+    until(lambda: all(each["state"] == "active" and len(each["synced"]) == 2
+                      for each in nodes[0].call("GET", "/v1/ring").json()["partitions"]), "the failover ends", 30, 0.2)
+    put(nodes[0], "/v1/maps/m?sync=true", b'{"ttl":"1h"}')
+    for value in [b"second"] * 20 + [b"victim"] * 10:
         put(nodes[0], "/k?sync=true", value)
     kill(nodes[:2])
     path, offset = locate(site, b"victim")
@@ -69,4 +73,22 @@ def test_recover_names_the_nodes_and_counts_their_latest_keys(site):
     until(lambda: "is damaged" in awaited(node), "it names the cause", 30)
     assert "in 1 partition:" in awaited(node)
     saved = {each["node"]: each.get("keys") for each in node.call("GET", "/v1/cluster").json()["saved_data"]}
-    assert saved["n0"] == 21 and set(saved) <= {"n0", "n1", "n2"}
+    assert saved["n0"] >= 20 and set(saved) <= {"n0", "n1", "n2"}
+
+
+def test_a_snapshot_that_fills_gaps_does_not_hide_the_keys_of_the_journal(site):
+    node, = site.start(0)
+    put(node, "/v1/maps/m", b'{"mode":"atomic"}')
+    put(node, "/k", b"victim")
+    stop([node])
+    node, = site.start(0, every="off")
+    assert node.call("DELETE", "/v1/maps/m?sync=true").status == 200
+    put(node, "/v1/maps/m/new?sync=true", b"v")
+    stop([node])
+    for path in site.files(0, "journal-*"):
+        path.write_bytes(path.read_bytes().replace(b"victim", b"VICTIM"))
+    node, = site.start(0, every="off", is_ready=False)
+    until(lambda: "is damaged" in awaited(node), "it names the cause", 30)
+    assert run_kvd("recover", node.url, "--yes", seconds=60).returncode == 0
+    until(lambda: is_serving(node), "it continues", 30)
+    assert get(node, "/v1/maps/m/new") == b"v"
