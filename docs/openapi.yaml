@@ -1441,6 +1441,14 @@ paths:
             type: integer
             minimum: 0
             maximum: 3221225472
+        - name: stage
+          in: query
+          description: |
+            For a restore in several requests. `first` defers settings that could refuse data until they are sent again.
+            `last` waits until all data is on disk, if the cluster has data directories and a map with `sync`.
+          schema:
+            type: string
+            enum: [first, last]
         - name: replace
           in: query
           description: Whether to replace existing keys, logs and settings.
@@ -1469,6 +1477,10 @@ paths:
                   kept:
                     type: integer
                     minimum: 0
+                  kept_modes:
+                    description: The number of maps that kept their mode, since the saved one would hide their keys.
+                    type: integer
+                    minimum: 1
                   expired:
                     type: integer
                     minimum: 0
@@ -1854,7 +1866,7 @@ paths:
                       type: object
                       required: [node, run]
                       properties:
-                        node: {type: string, description: This node's name or another node's peer address.}
+                        node: {type: string, description: The node's name or else its peer address.}
                         run: {type: string, description: Identifies the run of the cluster that wrote the data.}
                         time: {type: integer, description: Time of the last change in milliseconds since 1970.}
                         keys: {type: integer, description: The approximate number of keys in the journal.}

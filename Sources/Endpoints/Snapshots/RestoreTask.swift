@@ -5,14 +5,24 @@ import Topology
 import Wire
 
 /// `POST /v1/snapshot`: restores a snapshot that fits in memory. All of it is validated first. Then maps get their
-/// settings one by one, and then the owners get the records.
+/// settings one by one, and then the owners get the records. Provisional settings are completed last.
 final class RestoreTask: HTTPTask, RequestTask {
+  /// The role of the request in a restore that takes several.
+  private enum Stage { case whole, first, last }
+
   private let restore: SnapshotRestore
+  private let stage: Stage
+  /// Whether data follows the settings that are being set, and the maps to complete after it.
+  private var isBeforeData: Bool
+  private var provisional: [RestoredSettings] = []
+  /// Ends a restore in a cluster with synced maps, since its writes do not wait for the disks.
+  private var barrier: SyncBarrier = SyncBarrier(map: [])
   private var pending = 0
   private var failure: SavedFailure?
 
-  /// The element of a change of settings. That of a write is its number of records.
+  /// The elements of a change of settings and of a `KeyProbe`. That of a write is its number of records.
   private static var settings: Int { Int(UInt32.max) }
+  private static var probe: Int { settings - 1 }
 
   init(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
     let connection = request.entry.connection
@@ -23,6 +33,7 @@ final class RestoreTask: HTTPTask, RequestTask {
     }
     var replaces = false
     var epoch: Epoch?
+    var stage: Stage = .whole
     try context.readQuery(request.head, request.bytes) { (context, word, value) throws(Problem) in
       if word.equals("epoch") {
         guard let number = value.asInteger, 0...Topology.highestRestoredEpoch ~= number else {
@@ -31,7 +42,12 @@ final class RestoreTask: HTTPTask, RequestTask {
         epoch = Epoch(UInt32(number))
         return
       }
-      guard word.equals("replace") else { throw context.unknownParameter(word, known: "replace and epoch") }
+      if word.equals("stage") {
+        stage = value.equals("first") ? .first : .last
+        guard stage == .first || value.equals("last") else { throw Problem(.invalid, "stage must be first or last.") }
+        return
+      }
+      guard word.equals("replace") else { throw context.unknownParameter(word, known: "replace, epoch and stage") }
       guard let flag = value.asBoolean else { throw Problem(.invalid, "replace must be true or false.") }
       replaces = flag
     }
@@ -52,7 +68,7 @@ final class RestoreTask: HTTPTask, RequestTask {
       throw Problem(.unavailable, "Nothing was written: the cluster is raising its revisions. Try again shortly.")
     }
     guard !(0..<context.shard.coreCount).contains(where: { context.shard.isOverloaded($0) }) else { throw .overloaded }
-    self.restore = restore
+    (self.restore, self.stage, isBeforeData) = (restore, stage, stage == .first || count > 0)
     super.init(request.entry)
   }
 
@@ -66,15 +82,12 @@ final class RestoreTask: HTTPTask, RequestTask {
       var settings = try MapSettings(text)
       let isDefault = name.equals("default")
       let current = context.maps.settings(of: isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : name)
-      settings.version = current.version
       // With fewer copies than the map counts, writes wait for as many nodes as they would have.
       if let copies = context.cluster.view?.topology?.copies {
         settings.replicas = min(settings.replicas, UInt16(copies))
       }
-      // A deleted map keeps its entry and version, so only the values show whether it has settings.
-      if settings != current, current.isDefault || restore.replaces {
-        restore.maps.append(([UInt8](name), settings))
-      }
+      let map: RestoredSettings = RestoredSettings(name: isDefault ? [] : Array(name), saved: settings)
+      if map.final(over: current, replaces: restore.replaces) != nil { restore.maps.append(map) }
       return 0
     case .records(var records):
       var count = 0
@@ -119,6 +132,8 @@ final class RestoreTask: HTTPTask, RequestTask {
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
     if element == Self.settings {
       if result.status.isError { failure = SavedFailure(result) }
+    } else if element == Self.probe {
+      if result.status.isError { failure = SavedFailure(result) } else { noteProbe(hasKeys: result.status == .ok) }
     } else {
       didReceiveElement(&context)
       count(result, records: element)
@@ -133,10 +148,53 @@ final class RestoreTask: HTTPTask, RequestTask {
 
   /// Takes the next step, when nothing is pending.
   private func advance(_ context: inout some TaskHost) {
-    if failure == nil, let next = restore.maps.popLast() { return set(next.name, next.settings, &context) }
+    while failure == nil, let map: RestoredSettings = restore.maps.popLast() {
+      let current: MapSettings = map.name.withUnsafeBytes { context.maps.settings(of: $0) }
+      guard let final: MapSettings = map.final(over: current, replaces: restore.replaces) else { continue }
+      if final.mode.hidesKeys(of: current.mode), !map.isEmpty, protectsKeys(&context) { return probe(map, &context) }
+      // An older node would not complete provisional settings.
+      guard isBeforeData, context.cluster.permits(.diskSets) else { return set(map.name, final, &context) }
+      let settings: MapSettings = RestoredSettings.provisional(final, canSync: Self.canSync(&context))
+      if settings != final, stage != .first { provisional.append(map) }
+      return set(map.name, settings, &context)
+    }
     if failure == nil { submitWrites(&context) }
     guard pending == 0 else { return }
+    guard provisional.isEmpty else {
+      (restore.maps, provisional, isBeforeData) = (provisional, [], false)
+      return advance(&context)
+    }
+    if failure == nil, stage == .last { submitBarrier(&context) }
+    guard pending == 0 else { return }
     if let failure { finish(failure, &context) } else { finish(restore.text, &context) }
+  }
+
+  /// A cluster that is being founded with the snapshot has no other keys.
+  private func protectsKeys(_ context: inout some TaskHost) -> Bool {
+    !restore.replaces && context.cluster.permits(.rangeQueries)
+      && (!context.cluster.isRestoring || context.cluster.view?.topology?.isFoundedFromJournals == true)
+  }
+
+  /// Puts a map without settings back, until it is known whether it has keys.
+  private func probe(_ map: RestoredSettings, _ context: inout some TaskHost) {
+    let task: KeyProbe
+    do { task = try KeyProbe(map.name, &context) } catch { return finish(OperationResult(error), &context) }
+    restore.maps.append(map)
+    pending += 1
+    task.replyTo = target(element: Self.probe, &context)
+    task.start(&context)
+  }
+
+  private func noteProbe(hasKeys: Bool) {
+    let last: Int = restore.maps.count - 1
+    restore.maps[last].isEmpty = !hasKeys
+    guard hasKeys else { return }
+    restore.maps[last].saved.mode = .replicated
+    restore.keptModes += 1
+  }
+
+  private static func canSync(_ context: inout some TaskHost) -> Bool {
+    context.cluster.view?.topology?.usesDiskSets == true && !context.cluster.isRestoring
   }
 
   private func set(_ map: [UInt8], _ settings: MapSettings, _ context: inout some TaskHost) {
@@ -155,6 +213,18 @@ final class RestoreTask: HTTPTask, RequestTask {
     let time = restore.origin.clusterTime(atMachineTime: context.cluster.machineTime(context.wall))
     let (inRuns, withResults) = (context.cluster.permits(.restarts), context.cluster.isRestoring)
     let writes = restore.takeWrites(at: time, maps: context.maps, inRuns: inRuns, withResults: withResults)
+    send(writes, &context)
+  }
+
+  /// Does nothing when it is called again.
+  private func submitBarrier(_ context: inout some TaskHost) {
+    guard Self.canSync(&context), context.maps.entries.contains(where: \.settings.syncs) else { return }
+    var writes: [SnapshotRestore.Write] = []
+    while let operation: Operation = barrier.next(&context.turn.scratch) { writes.append((operation, 0)) }
+    send(writes, &context)
+  }
+
+  private func send(_ writes: [SnapshotRestore.Write], _ context: inout some TaskHost) {
     // One more, so that a result that arrives during the loop doesn't finish the task.
     pending += 1 + writes.count
     for write in writes {

@@ -21,7 +21,8 @@ package struct SnapshotLoader {
   private enum Item {
     /// Raises the cluster's revisions above an epoch. Without one it only checks that the node can restore.
     case epoch(Epoch?)
-    case settings(map: [UInt8], json: [UInt8])
+    /// Settings that could refuse the data are sent twice: as provisional ones before it, and again after it.
+    case settings(map: [UInt8], json: [UInt8], isProvisional: Bool)
     case records(ArraySlice<RecordView>)
     case results([(partition: PartitionID, bytes: UnsafeRawBufferPointer)])
     case log(LogPiece, isFirst: Bool)
@@ -29,6 +30,8 @@ package struct SnapshotLoader {
     case value(RecordView, isLegacy: Bool)
     /// Checks whether a long value that was refused exists already.
     case check(RecordView, refusal: String)
+    /// Waits for the disks if the cluster has synced maps.
+    case end
   }
 
   private enum LogResult { case written, kept, failed }
@@ -42,6 +45,8 @@ package struct SnapshotLoader {
   /// of such maps are written in a pass of their own, before all settings.
   private var isFirstPass: Bool
   private var queue: [Item]
+  /// What follows the last block.
+  private var closing: [Item] = []
   /// Short records and results of idempotency keys that are not in the queue yet, and their bytes.
   private var records: [RecordView] = []
   private var recordBytes = 0
@@ -90,6 +95,7 @@ package struct SnapshotLoader {
     cursor = try file.blocks()
     isFirstPass = file.info.modes.values.contains("checked")
     queue = [.epoch(epoch)]
+    if !isFounding { closing = [.end] }
   }
 
   /// The keys and messages that were selected so far, whatever became of them.
@@ -107,9 +113,9 @@ package struct SnapshotLoader {
   ///
   /// - Parameter now: the machine's time, in milliseconds since 1970.
   package mutating func request(now: UInt64) throws(StorageError) -> Request? {
-    while !queue.isEmpty || cursor != nil {
+    while !queue.isEmpty || cursor != nil || !closing.isEmpty {
       guard let item = queue.first else {
-        try readBlock()
+        if cursor == nil { swap(&queue, &closing) } else { try readBlock() }
         continue
       }
       if let request = request(for: item, now: file.info.origin.clusterTime(atMachineTime: now)) { return request }
@@ -123,7 +129,11 @@ package struct SnapshotLoader {
     let query = replaces ? "?replace=true" : ""
     switch item {
     case .epoch(let epoch): return post(epoch.map { "?epoch=\($0.rawValue)" } ?? "") { _, _ in }
-    case .settings(let map, let json): return post(query) { $0.append(map: map, settings: json, to: &$1) }
+    case .settings(let map, let json, let isProvisional):
+      return post(isProvisional ? "?stage=first&replace=\(replaces)" : query) {
+        $0.append(map: map, settings: json, to: &$1)
+      }
+    case .end: return post("?stage=last") { _, _ in }
     case .records(let records): return post(query) { $0.append(records: records, to: &$1) }
     case .results(let results):
       return post(query, hasResults: true) { writer, body in
@@ -183,8 +193,12 @@ package struct SnapshotLoader {
   }
 
   private mutating func followUps(_ item: Item, status: Int, body: [UInt8]) -> [Item]? {
-    let isRefused = Self.itemRefusals.contains(status)
+    let isRefused: Bool = Self.isRefusal(of: item, status: status, body: body)
     switch item {
+    case .settings(let map, let json, isProvisional: true) where status == 400:
+      // Nodes before 0.5.0 know no stages.
+      return [.settings(map: map, json: json, isProvisional: false)]
+    case .end: guard status == 200 || status == 400 else { return nil }
     case .epoch(let epoch):
       // Nodes of 0.2.0 can't raise revisions.
       if epoch != nil, status == 400 || status == 409 { return [.epoch(nil)] }
@@ -208,15 +222,28 @@ package struct SnapshotLoader {
       guard status == 200, let counts = Self.counts(in: body) else { return nil }
       (written, kept, expired) = (written + counts.written, kept + counts.kept, expired + counts.expired)
       if case .log = item, counts.kept > 0 { logResult = .kept }
+      if case .settings(let map, _, _) = item, counts.keptModes > 0 {
+        warnings.append("map \(quoted(map)) keeps the mode replicated, since the snapshot's mode would hide its keys.")
+      }
+      if case .settings(let map, let json, isProvisional: true) = item {
+        closing.insert(.settings(map: map, json: json, isProvisional: false), at: 0)
+      }
     }
     return []
+  }
+
+  /// The settings that a map has kept can refuse an item too: `sync` without disks, and a quota.
+  private static func isRefusal(of item: Item, status: Int, body: [UInt8]) -> Bool {
+    if case .value = item, status == 409 { return true }
+    // Only the message tells a full map from a full node.
+    return itemRefusals.contains(status) || status == 507 && body.firstRange(of: "its quota".utf8) != nil
   }
 
   private mutating func report(_ item: Item, _ reason: String) {
     var (name, count) = ("", 1)
     switch item {
-    case .epoch: preconditionFailure("raising revisions is not an item of the file")
-    case .settings(let map, _): name = "settings of map \(quoted(map))"
+    case .epoch, .end: preconditionFailure("the request is not an item of the file")
+    case .settings(let map, _, _): name = "settings of map \(quoted(map))"
     case .records(let records): name = records[records.startIndex].label
     case .value(let record, _), .check(let record, _): name = record.label
     case .results: (name, count) = ("results of idempotency keys", 0)
@@ -229,16 +256,17 @@ package struct SnapshotLoader {
     if refusals <= Self.maximumWarnings { warnings.append("not restored: \(name): \(reason)") }
   }
 
-  private static func counts(in body: [UInt8]) -> (written: Int, kept: Int, expired: Int)? {
+  private static func counts(in body: [UInt8]) -> (written: Int, kept: Int, expired: Int, keptModes: Int)? {
     body.withUnsafeBytes { text in
       guard let document = try? JSONValue(validating: text), document.kind == .object else { return nil }
-      var counts = (written: 0, kept: 0, expired: 0)
+      var counts = (written: 0, kept: 0, expired: 0, keptModes: 0)
       var members = document.members()
       while let member = members.next() {
         let count = Int(member.value.integer ?? 0)
         if member.name.isString("written") { counts.written = count }
         if member.name.isString("kept") { counts.kept = count }
         if member.name.isString("expired") { counts.expired = count }
+        if member.name.isString("kept_modes") { counts.keptModes = count }
       }
       return counts
     }
@@ -262,7 +290,8 @@ package struct SnapshotLoader {
     case .map(let name, let settings):
       let timeToLive = JSONValue.string("ttl", in: settings) ?? "0"
       if timeToLive.contains(where: { $0.isNumber && $0 != "0" }) { expiringMaps.insert([UInt8](name)) }
-      queue.append(.settings(map: [UInt8](name), json: [UInt8](settings)))
+      let mayRefuse: Bool = [#""quota""#, #""sync""#].contains { settings.firstRange(of: $0.utf8) != nil }
+      queue.append(.settings(map: [UInt8](name), json: [UInt8](settings), isProvisional: mayRefuse))
     case .log(var chunk):
       if !isFounding { chunk.base = 0 }
       queue.append(.log(chunk, isFirst: chunk.name != lastLog))
