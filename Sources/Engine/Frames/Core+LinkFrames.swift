@@ -157,7 +157,7 @@ extension Core {
       return true
     }
     // Pages have reserved their memory.
-    if reply.length > Limits.largeValue, [.get, .pointerGet, .takeMessages].contains(answer.pointee.kind),
+    if reply.length > Limits.largeValue, [.get, .pointerGet, .takeMessages, .readGroups].contains(answer.pointee.kind),
       !connections.admits(reply.length, limits)
     {
       complete(entry.token, OperationResult(answer.pointee.kind.isWrite ? .resultDropped : .overloaded))

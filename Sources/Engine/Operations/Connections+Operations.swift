@@ -17,10 +17,13 @@ extension Connections {
   /// Whether there is memory for the result of an operation that `copiesValue`. A write cannot be refused afterwards.
   @inline(never)
   func admitsCopy(for operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Bool {
-    let key: KeyRef = operation.pointee.key
-    let bytes: Int? =
-      operation.pointee.kind == .takeMessages
-      ? shard.store.messageLog(key.name, in: key.partition)?.pointee.bytes : shard.store.peek(key)?.value.count
-    return hasCapacity(forResponse: bytes ?? 0, limit: shard.configuration.limits.collectedBytes)
+    let (key, limit): (KeyRef, Int) = (operation.pointee.key, shard.configuration.limits.collectedBytes)
+    guard operation.pointee.kind.concernsGroup else {
+      return hasCapacity(forResponse: shard.store.peek(key)?.value.count ?? 0, limit: limit)
+    }
+    // Dead letters are copies, so the log's size says nothing about theirs.
+    return hasCapacity(forResponse: .max, limit: limit)
+      || shard.store.messageLog(key.name, in: key.partition)?.pointee.bytes ?? 0 <= Limits.largeValue
+        && shard.store.groups(of: key).allSatisfy { $0.state.letterEnd == 0 }
   }
 }

@@ -80,6 +80,13 @@ struct GroupRequest {
     else { throw .badGroupName }
   }
 
+  /// Whether the value of a `readGroups` asks for dead letters.
+  static func listsDeadLetters(_ body: UnsafeRawBufferPointer) -> Bool {
+    var lines: Lines = Lines(body)
+    while let line: UnsafeRawBufferPointer = lines.next() { if line.equals("state=dead") { return true } }
+    return false
+  }
+
   private static func action(of kind: OperationKind, _ parameters: [Parameter]) throws(Problem) -> Action {
     func has(_ name: StaticString, _ value: StaticString? = nil) -> Bool {
       parameters.contains { parameter in

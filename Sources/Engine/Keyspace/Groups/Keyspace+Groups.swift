@@ -21,7 +21,9 @@ extension Keyspace {
       case .take: return try take(request, token: operation.pointee.waiterID, from: &group, &shard)
       case .done, .retry, .touch: return try update(request, in: &group, &shard)
       case .requeue, .discard: return try removeDeadLetters(request, from: &group, &shard)
-      case .listDead: return json(group.deadLetters(request, shard), &shard)
+      case .listDead:
+        shard.turn.budget.charge(group.deliveries.count * MemoryLayout<Delivery>.stride)
+        return json(group.deadLetters(request, shard), &shard)
       case .describe, .configure: return describe(&group, &shard)
       case .delete:
         let isGone: Bool = try group.delete(&shard)
@@ -45,7 +47,7 @@ extension Keyspace {
     }
     if isAvailable || list.count > 0 { try group.save(&shard) }
     if group.floor != floor { trimFinished(group.keys.log, &shard) }
-    shard.turn.budget.charge(list.text.count + list.count * Self.deliveryCost)
+    shard.turn.budget.charge(list.count * Self.deliveryCost)
     // The deliveries follow their messages in the partition, so a confirmed result has only committed messages.
     return list.count == 0
       ? OperationResult(status: .accepted) : written(json(list.text + "]}\n".utf8, &shard), group, shard)
@@ -189,6 +191,7 @@ extension Keyspace {
   }
 
   private func json(_ text: [UInt8], _ shard: inout Shard) -> OperationResult {
+    shard.turn.budget.charge(text.count)
     var result: OperationResult = OperationResult(value: shard.turn.scratch.copy(text))
     result.contentType = RecordContentType(code: ContentType.json)
     return result

@@ -165,6 +165,7 @@ extension Operation {
     case .get: operation.pointee.isRelayed && operation.pointee.options.bounds != nil
     case .put, .delete, .touch: operation.pointee.options.bounds?.returnsOld == true
     case .pointerGet, .takeMessages: true
+    case .readGroups: GroupRequest.listsDeadLetters(operation.pointee.body)
     default: false
     }
   }
