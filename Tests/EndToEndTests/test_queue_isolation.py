@@ -74,3 +74,27 @@ def test_unsent_pages_of_dead_letters_are_bounded(tight: list[Node]) -> None:
             assert node.call("GET", queue.target).status == 200
             node.call("PUT", f"/gate{number}", "open")
             assert {client.response().status for _ in range(9)} == {200, 503}
+
+
+def test_takes_behind_a_waiting_take_use_up_no_attempts(tight: list[Node]) -> None:
+    empty, queue = Queue(tight[0]).configure(), Queue(tight[0]).configure(attempts=1)
+    for node in tight:
+        for _ in range(6):
+            queue.add([JOB])
+        with node.connect() as client:
+            client.send(request("POST", f"{empty.target}&op=take&wait=1m", b"")
+                        + request("POST", f"{queue.target}&op=take", b"") * 6)
+            assert {queue.at(node).figures() for _ in range(10)} == {(6, 0, 0)}
+            empty.add([JOB])
+            responses = [client.response() for _ in range(7)]
+        assert {response.status for response in responses} == {200}
+        queue.update("done", [response.json()["messages"][0] for response in responses[1:]])
+
+
+def test_pipelined_requests_do_not_overtake_a_waiting_put(single: Node) -> None:
+    single.call("PUT", "/lock?ttl=300ms", "old")
+    with single.connect() as client:
+        client.send(request("PUT", "/lock?ttl=1h&wait=1m", b"new", {"If-None-Match": "*"})
+                    + request("GET", "/lock") + request("DELETE", "/lock"))
+        assert (client.response().status, client.response().body, client.response().status) == (201, b"new", 204)
+    single.call("GET", "/lock").problem(404)

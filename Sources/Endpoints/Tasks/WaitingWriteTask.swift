@@ -66,8 +66,13 @@ final class WaitingWriteTask: RequestTask {
     let client: ConnectionID? = replyTo.connection
     let connection: UnsafeMutablePointer<Connection>? = client.flatMap { context.connections.find($0) }
     let result: OperationResult? = withUnsafePointer(to: operation) {
-      context.submit($0, at: Destination(rawValue: context.destination(of: $0)), over: connection, mayQueue: false) {
-        _ in .task(id, element: 0, client: client)
+      let destination: Int = context.destination(of: $0)
+      // A result that this node has to drop would cost its messages an attempt.
+      if $0.pointee.kind == .takeMessages, destination < 0, !isCancelled, !context.hasCapacity(forResponse: .max) {
+        return OperationResult(.overloaded)
+      }
+      return context.submit($0, at: Destination(rawValue: destination), over: connection, mayQueue: false) { _ in
+        .task(id, element: 0, client: client)
       }
     }
     if let result { receive(result, element: 0, &context) }

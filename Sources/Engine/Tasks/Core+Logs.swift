@@ -21,6 +21,7 @@ extension Core {
     }
     if request.concernsGroup {
       let operation: Operation = try request.groupOperation(&shard)
+      if operation.kind == .takeMessages || operation.kind == .setGroup { request.entry.holdLaterRequests() }
       // Hundreds of tickets take as long to parse as a deep pipeline.
       shard.turn.inputBudget.charge(8 * operation.body.count)
       if 8 * operation.body.count > TurnBudget.stepCost { request.entry.connection.pointee.isBulk = true }

@@ -33,6 +33,7 @@ extension Core {
     runBatch()
     guard entry.connection.pointee.state == .open else { return }
     entry.route = operation.kind.route
+    if operation.isWaitingWrite { entry.holdLaterRequests() }
     shard.sample(1) { _ in SampledRequest(&operation, on: entry.connection) }
     do throws(Problem) {
       try endpoints.serve(operation, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry), &self)
