@@ -104,3 +104,21 @@ def test_bad_lease_settings_change_nothing(node: Node, map_path: str) -> None:
         node.call("PATCH", map_path, body).problem(400)
     assert configure(node, map_path) == before
     assert "lease" not in configure(node, map_path, lease=None)
+
+
+def pause(node: Node, seconds: float) -> None:
+    node.send_signal(signal.SIGSTOP)
+    lasts(seconds)
+    node.send_signal(signal.SIGCONT)
+
+
+def test_an_edit_keeps_the_grace_of_a_key(io: str) -> None:
+    with settled_nodes(io, 1) as (node,):
+        configure(node, MAP, lease=True, ttl="1h")
+        edits = [("POST", "op=incr", ""), ("POST", "op=append", "1"), ("PUT", "renew=false&ttl=1s", "2")]
+        for key in KEYS[:3]:
+            node.call("PUT", f"{key}?ttl=1500ms", "1")
+        pause(node, 2)
+        for key, (method, query, body) in zip(KEYS, edits):
+            assert node.call(method, f"{key}?{query}", body).status == 200
+            assert float(node.call("GET", key).header("kvd-ttl")) > 3000

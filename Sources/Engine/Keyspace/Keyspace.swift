@@ -67,7 +67,9 @@ package struct Keyspace: ~Copyable {
   func expiry(of operation: UnsafePointer<Operation>, replacing current: UInt64?, _ shard: borrowing Shard) -> UInt64 {
     if operation.pointee.hasOptions {
       let (bounds, timeToLive) = (operation.pointee.options.bounds, operation.pointee.options.timeToLive)
-      if let current, bounds?.keepsExpiry == true { return current }
+      if let current, bounds?.keepsExpiry == true {
+        return shard.store.inheritedExpiry(current, of: operation.pointee.key, now: shard.wall)
+      }
       if timeToLive > 0 {
         #if DEBUG
           if shard.configuration.mutation == .neverExpires { return shard.wall &+ 10 * timeToLive }
@@ -77,7 +79,9 @@ package struct Keyspace: ~Copyable {
       }
       if bounds?.isLasting == true { return 0 }
     }
-    if let current, operation.pointee.kind != .put { return current }
+    if let current, operation.pointee.kind != .put {
+      return shard.store.inheritedExpiry(current, of: operation.pointee.key, now: shard.wall)
+    }
     return defaultExpiry(of: operation.pointee.key, shard)
   }
 

@@ -48,15 +48,29 @@ struct LeaseGrace {
   /// When the owner should remove a record, or look at it again; 0 if it never expires.
   @inline(__always)
   func expiry(of record: RecordView, in partition: PartitionID, now: UInt64) -> UInt64 {
-    guard !maps.isEmpty, record.isExpired(at: now), let grace: UInt64 = maps[Self.hash(record.map)] else {
-      return record.expiry
-    }
+    guard !maps.isEmpty, record.isExpired(at: now) else { return record.expiry }
+    return min(extendedExpiry(of: record, in: partition, now: now), now + 1000)
+  }
+
+  /// The expiry of a record, including the grace that it has.
+  fileprivate func extendedExpiry(of record: RecordView, in partition: PartitionID, now: UInt64) -> UInt64 {
+    guard let grace: UInt64 = maps[Self.hash(record.map)] else { return record.expiry }
     let since: UInt64 = max(resumedAt, partitions.isEmpty ? 0 : partitions[Int(partition.rawValue)].since)
-    return record.time >= since ? record.expiry : min(min(since, now) + grace, now + 1000)
+    return record.time >= since ? record.expiry : max(record.expiry, min(since, now) + grace)
   }
 }
 
 extension Store {
+  /// The expiry for a write that keeps that of its key. The new record gets no grace, so it inherits the old one's.
+  @inline(never)
+  func inheritedExpiry(_ current: UInt64, of key: KeyRef, now: UInt64) -> UInt64 {
+    // An earlier write of an atomic batch may have set another expiry.
+    guard current != 0, !leases.isEmpty, let record: RecordView = peek(key), record.expiry == current else {
+      return current
+    }
+    return leases.extendedExpiry(of: record, in: key.partition, now: now)
+  }
+
   /// Whether reads treat a record as absent.
   @inline(__always)
   func hasExpired(_ record: RecordView, at now: UInt64) -> Bool {
