@@ -121,4 +121,14 @@ def test_an_edit_keeps_the_grace_of_a_key(io: str) -> None:
         pause(node, 2)
         for key, (method, query, body) in zip(KEYS, edits):
             assert node.call(method, f"{key}?{query}", body).status == 200
-            assert float(node.call("GET", key).header("kvd-ttl")) > 3000
+            assert int((node.call("GET", key).header("kvd-ttl") or "0").removesuffix("ms")) > 3_000_000
+
+
+def test_a_lone_node_notices_a_pause_that_ends_before_the_expiry(io: str) -> None:
+    with settled_nodes(io, 1, "--cores", "1") as (node,):
+        configure(node, MAP, lease=True, ttl="1h")
+        node.call("PUT", f"{KEYS[0]}?ttl=1500ms", "up")
+        node.call("PUT", "/clock?ttl=1600ms", "")
+        pause(node, 1)
+        until(lambda: node.call("GET", "/clock").status == 404, "the time to live has passed")
+        assert node.call("GET", KEYS[0]).status == 200

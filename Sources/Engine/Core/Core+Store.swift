@@ -7,7 +7,7 @@ extension Core {
     // Watchers hear of removals before these are cleaned away, and of what expires.
     if operations.feed.isUsed { advanceFeed() }
     if !shard.turn.pausesMaintenance {
-      // A lone node loses no lease, so only overdue work shows that it was paused.
+      // Overdue work shows the outages of a lone node that `noteTurn` misses, such as a restart.
       if !shard.store.leases.isEmpty, !shard.isReplicated, !shard.turn.hasMaintenance,
         shard.store.nextExpiry < wall - 250
       {

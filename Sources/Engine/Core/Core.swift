@@ -114,6 +114,7 @@ package struct Core: ~Copyable {
     shard.metrics.longestTurn = longestTurn
     shard.store.updateQuota()
     renewLease(until: lease)
+    if !shard.store.leases.isEmpty, !shard.isReplicated { shard.store.leases.noteTurn(now: wall) }
   }
 
   /// Ends the turn: answers what was gathered, does what is due, and hands everything over that leaves.
@@ -172,7 +173,8 @@ package struct Core: ~Copyable {
     if expiry != .max {
       // A time to live may outlast what nanoseconds can count (584 years): a day at a time is soon enough to look
       // again.
-      let wait = min(expiry > wall ? expiry - wall : 0, 86_400_000)
+      let longest: UInt64 = shard.store.leases.isEmpty || shard.isReplicated ? 86_400_000 : LeaseGrace.turnInterval
+      let wait = min(expiry > wall ? expiry - wall : 0, longest)
       next = min(next, monotonic + (wait + 1) * 1_000_000)
     }
     return next

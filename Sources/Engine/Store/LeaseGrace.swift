@@ -11,8 +11,17 @@ struct LeaseGrace {
   var resumedAt: UInt64 = 0
   /// By partition: its owner, and since when it has taken writes; `.max` while it takes none.
   private var partitions: [(owner: NodeID?, since: UInt64)] = []
+  private var lastTurn: UInt64 = 0
+
+  /// The longest that a lone node sleeps while it has lease maps and keys that expire, in milliseconds.
+  static var turnInterval: UInt64 { 250 }
 
   var isEmpty: Bool { maps.isEmpty }
+
+  /// A lone node has no majority to lose, so only missing turns show that it was paused.
+  mutating func noteTurn(now: UInt64) {
+    if now > exchange(&lastTurn, with: now) + 3 * Self.turnInterval { resumedAt = now }
+  }
 
   private static func hash(_ map: UnsafeRawBufferPointer) -> UInt64 { xxh3(map.baseAddress, count: map.count, seed: 0) }
 
