@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from commands import with_tokens
-from data_directories import kill
+from data_directories import kill, metric
 from http1 import request
 from maps import MODES, configure, settled_nodes
 from node import Node, until
@@ -40,6 +40,23 @@ def test_every_node_serves_ranges(nodes: list[Node], map_path: str, mode: str, s
             response = node.call("GET", key, None, {"Range": f"bytes={text}"})
             assert response.problem(416) and response.header("content-range") == f"bytes */{size}"
         assert node.call("GET", key).body == value
+
+
+@pytest.mark.parametrize("query", ["", "?read=linearizable"])
+def test_only_the_requested_bytes_are_relayed(nodes: list[Node], key: str, query: str) -> None:
+    value = random.Random(1).randbytes(4 << 20)
+    tag = nodes[0].call("PUT", f"{key}?w=all&ttl=1h", value, {"Content-Type": "a/b"}).header("etag")
+    for node in nodes:
+        for method, headers, status, body in [
+                ("GET", {"Range": "bytes=3-1100002"}, 206, value[3:1_100_003]),
+                ("GET", {"Range": "bytes=-5001"}, 206, value[-5001:]),
+                ("GET", {"Range": "bytes=1-9", "If-Range": tag}, 206, value[1:10]), ("HEAD", {}, 200, b"")]:
+            before = metric(node, "kvd_received_bytes_total")
+            response = node.call(method, key + query, None, headers)
+            assert metric(node, "kvd_received_bytes_total") - before < 2 << 20, (method, headers)
+            assert (response.status, response.body) == (status, body) and response.header("kvd-ttl")
+            assert (response.header("etag"), response.header("content-type")) == (tag, "a/b")
+            assert response.header("content-range" if body else "content-length").endswith(str(len(value)))
 
 
 def test_ranges_respect_conditions(nodes: list[Node], key: str) -> None:

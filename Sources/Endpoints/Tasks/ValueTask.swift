@@ -3,33 +3,41 @@ import Engine
 import ServerWire
 import Wire
 
-/// A GET of a key with `Range`, or in a map with the setting `cache-control`.
+/// A GET of a key with `Range`, or in a map with the setting `cache-control`; or a HEAD that needs another node.
 final class ValueTask: RequestTask {
   var id: UInt32 = 0
   var replyTo: ReplyTarget = .nobody
   /// It points into the request, and is valid only in `start`.
   private var operation: Operation
   private let range: ByteRange?
-  /// The value of `If-Range`.
-  private let validator: [UInt8]?
+  private let isHead: Bool
+  /// The value of `If-Range`; empty without one.
+  private let validator: [UInt8]
   private let cacheControl: String
+  /// Whether the response is the same as from a node with a copy, which needs no task.
+  private let isPlainHead: Bool
 
   init(_ operation: Operation, _ request: Endpoint.Request, _ maps: borrowing MapTable) {
     self.operation = operation
+    isHead = request.entry.isHead
+    let field: UnsafeRawBufferPointer? = isHead ? nil : request.head.pointee.field("if-range", in: request.bytes)
+    // Every ETag is shorter.
+    validator = field.map { Array($0.prefix(64)) } ?? []
     range =
-      request.entry.isHead
+      isHead || field?.isEmpty == true
       ? nil : request.head.pointee.field("range", in: request.bytes).flatMap(ByteRange.init(field:))
-    validator = request.head.pointee.field("if-range", in: request.bytes).map(Array.init)
     let setting: [UInt8] = maps.settings(
       of: UnsafeRawBufferPointer(start: operation.key.map, count: operation.key.mapCount)
     ).cacheControl
+    isPlainHead = request.entry.isHead && setting.isEmpty && !request.head.pointee.hasRange
     cacheControl = setting.isEmpty ? "no-cache" : String(decoding: setting, as: UTF8.self)
   }
 
   func start(_ context: inout some TaskHost) {
-    if let range, validator == nil, context.cluster.permits(.standardHTTP) {
+    if let range: ByteRange = isHead ? .empty : range, context.cluster.permits(.standardHTTP) {
       if !operation.hasOptions { (operation.hasOptions, operation.options) = (true, OperationOptions()) }
       operation.options.bounds = range.bounds
+      if !validator.isEmpty { operation.options.pointer = context.turn.scratch.copy(validator) }
     }
     let client: UnsafeMutablePointer<Connection>? = context.connections.find(replyTo.connection!)
     context.tasks.add(self)
@@ -48,15 +56,17 @@ final class ValueTask: RequestTask {
     context.tasks.remove(id)
     guard !whole.status.isError else { return context.finish(replyTo, whole, pin: pin) }
     var fields: String = "Cache-Control: \(cacheControl)\r\nAccept-Ranges: bytes\r\n"
-    guard let range, whole.status != .notModified, isCurrent(whole.revision) else {
-      return context.finish(replyTo, whole, pin: pin, fields: fields)
-    }
-    let part: (total: Int, record: RecordView)? = whole.status == .partialContent ? ByteRange.part(whole.value) : nil
-    let total: Int = part?.total ?? whole.value.count
     var result: OperationResult = whole
+    let isCut: Bool = whole.status == .partialContent
+    guard let range, whole.status != .notModified, ByteRange.applies(to: whole.revision, ifRange: validator) else {
+      if isCut { result.status = .ok }
+      if isPlainHead { return context.finish(replyTo, result, pin: pin) }
+      return context.finish(replyTo, result, pin: pin, fields: fields)
+    }
+    let total: Int = isCut ? Int(whole.wholeLength) : whole.value.count
     if let selected: Range<Int> = range.resolved(in: total) {
-      (result.status, result.contentType) = (.partialContent, part?.record.contentType ?? whole.contentType)
-      result.value = part?.record.value ?? UnsafeRawBufferPointer(rebasing: whole.value[selected])
+      result.status = .partialContent
+      if !isCut { result.value = UnsafeRawBufferPointer(rebasing: whole.value[selected]) }
       fields += "Content-Range: bytes \(selected.lowerBound)-\(selected.upperBound - 1)/\(total)\r\n"
     } else {
       result = OperationResult(
@@ -67,11 +77,5 @@ final class ValueTask: RequestTask {
     let keepsPin: Bool = pin.kind == .segment || pin.kind == .shared
     context.finish(replyTo, result, pin: keepsPin ? pin : .none, fields: fields)
     if !keepsPin { context.release(pin, of: whole.value) }
-  }
-
-  private func isCurrent(_ revision: Revision) -> Bool {
-    var tag: [UInt8] = [UInt8(ascii: "\"")]
-    appendRevision(revision, to: &tag)
-    return validator == nil || validator == tag + [UInt8(ascii: "\"")]
   }
 }

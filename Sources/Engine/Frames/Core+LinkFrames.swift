@@ -187,7 +187,7 @@ extension Core {
       if keyspace.maps.hasCaches {
         keepCopy(record.bytes, UnsafeRawBufferPointer(start: nil, count: 0), answer)
       }
-      result.value = answer.pointee.target.reply.wantsRecord ? record.bytes : record.value
+      result.value = answer.pointee.target.reply.wantsRecord && result.status == .ok ? record.bytes : record.value
     case .mortalValue:
       guard reply.length >= 8 else { return false }
       result.timeToLive = UInt64(littleEndian: reply.body.baseAddress!.loadUnaligned(as: UInt64.self))
@@ -254,6 +254,7 @@ extension Core {
   /// What an HTTP answer says of a record beside its value.
   private func show(_ record: RecordView, _ result: inout OperationResult) {
     (result.contentType, result.isStoredValue) = (record.contentType, true)
+    if result.status == .partialContent { result.wholeLength = UInt32(clamping: record.offset.rawValue) }
     if record.expiry != 0 { result.timeToLive = max(1, record.expiry &- min(record.expiry, wall)) }
   }
 
@@ -278,7 +279,8 @@ extension Core {
     {
       // Of a page, the record is only the wrapping.
       let kind = answer.pointee.kind
-      value.lead = kind.isWrite || kind == .get && answer.pointee.target.reply.wantsRecord ? start : 0
+      let isRecord: Bool = kind == .get && value.status == .ok && answer.pointee.target.reply.wantsRecord
+      value.lead = kind.isWrite || isRecord ? start : 0
       value.block = .allocate(byteCount: max(1, value.lead + count), alignment: 16)
       if value.lead > 0 {
         prefix.withUnsafeBytes { value.block!.copyMemory(from: $0.baseAddress!, byteCount: start) }

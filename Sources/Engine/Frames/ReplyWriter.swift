@@ -68,6 +68,11 @@ extension ReplyWriter {
       body = result.message
     } else if result.status == .ok && operation == .get || result.form.isRecord {
       kind = .record
+    } else if operation == .get && result.status == .partialContent {
+      guard body.count <= shard.limits.copiedValue else {
+        return writeRange(result, pin, connection, id: id, index: position, &connections, &shard)
+      }
+      (kind, body) = (.record, ByteRange.record(of: result, isLong: false, &shard))
     } else if body.count > 0 {
       kind = .value
     }
@@ -135,6 +140,19 @@ extension ReplyWriter {
     peer.pointee.pageChunk = nil
     connections.attach(
       change.tail, isInLog: true, pin: pin, to: connection.pointee.output.last!, of: connection, &shard)
+  }
+
+  /// Writes a byte range that is sent from the log.
+  @inline(never)
+  private mutating func writeRange(
+    _ part: OperationResult, _ pin: Pin, _ connection: UnsafeMutablePointer<Connection>, id: UInt64, index: Int,
+    _ connections: inout Connections, _ shard: inout Shard
+  ) {
+    let large: LargeResult = LargeResult(
+      id: id, index: index, status: part.status, kind: .record, revision: part.revision,
+      body: ByteRange.record(of: part, isLong: true, &shard), isInLog: part.isInLog, pin: pin,
+      staleness: part.staleness.rawValue, longValue: part.value)
+    writeLarge(large, connection, &connections, &shard)
   }
 
   /// Returns the value prefixed with its remaining time to live.
@@ -281,6 +299,8 @@ extension ReplyWriter {
     var isInLog: Bool
     var pin: Pin
     var staleness: UInt8
+    /// The record's value, if `body` ends before it.
+    var longValue: UnsafeRawBufferPointer?
   }
 
   /// Writes a frame with one result. A long value is sent from the log, after a copy of the bytes that precede it.
@@ -292,14 +312,15 @@ extension ReplyWriter {
     sealReply(&connections, &shard)
     let body = large.body
     let valueStart = large.kind == .record ? RecordView(body.baseAddress!).valueStart : body.count
-    let isLong = body.count - valueStart > shard.limits.copiedValue  // else it is a whole frame too long for a page
+    var value = large.longValue ?? UnsafeRawBufferPointer(rebasing: body[valueStart...])
+    let isLong = value.count > shard.limits.copiedValue  // else it is a whole frame too long for a page
     let copied = isLong ? valueStart : FrameLayout.padded(body.count)
     let count = FrameLayout.headCount + ResultLayout.headCount + copied
     let frame = UnsafeMutableRawPointer.allocate(byteCount: count, alignment: 16)
     let at = frame + FrameLayout.headCount
     if !isLong { frame.storeBytes(of: 0, toByteOffset: count - 8, as: UInt64.self) }
     ResultLayout.write(
-      to: at, index: large.index, status: large.status.rawValue, large.kind, length: body.count,
+      to: at, index: large.index, status: large.status.rawValue, large.kind, length: valueStart + value.count,
       revision: large.revision,
       staleness: large.staleness)
     if let start = body.baseAddress {
@@ -315,7 +336,6 @@ extension ReplyWriter {
       kept.value = body
       return connections.release(large.pin, of: kept.value, &shard)
     }
-    var value = UnsafeRawBufferPointer(rebasing: body[valueStart...])
     var pin = large.pin
     if pin.kind != .segment && large.isInLog {
       pin = shard.pin(value)
@@ -323,7 +343,7 @@ extension ReplyWriter {
     if pin.kind != .segment && pin.kind != .shared {
       // The record is in scratch memory, or in a block that the value does not own.
       (value, pin) = connections.keep(value, isInLog: false, pin: .none, &shard)
-      connections.release(large.pin, of: body, &shard)
+      connections.release(large.pin, of: large.longValue ?? body, &shard)
     }
     if connections.interleaves(value.count, on: connection, shard) {
       let head = [UInt8](UnsafeRawBufferPointer(start: frame, count: count))

@@ -81,8 +81,14 @@ extension Core {
       && head.pointee.method != .head
       && !shard.logsRequests && !operation.pointee.key.isCached && !connection.pointee.isShared
       && (started == monotonic || monotonic &- started < shard.activity.threshold)
-    if isPlain, core < 0, operation.pointee.kind == .put, !shard.isHere(operation.pointee.key.hash) {
-      core = shard.relayingCore(of: operation)
+    if core < 0 {
+      if isPlain, operation.pointee.kind == .put, !shard.isHere(operation.pointee.key.hash) {
+        core = shard.relayingCore(of: operation)
+      } else if request.pointee.isHead, operation.pointee.kind == .get, !operation.pointee.key.isCached,
+        !operation.pointee.hasOptions || !operation.pointee.options.redirects
+      {
+        return dispatchTask(head, bytes, body)
+      }
     }
     request.pointee.core = Int32(truncatingIfNeeded: core)
     request.pointee.isPlain = isPlain && core == index

@@ -128,7 +128,7 @@ extension ResponseWriter {
       head.locationCount = result.value.count
       head.contentLength = 0
     } else if result.status != .noContent && result.status != .notModified {
-      head.contentLength = result.value.count
+      head.contentLength = style.isHead ? max(result.value.count, Int(result.wholeLength)) : result.value.count
       if result.contentType.code != 0 {
         head.contentType = result.contentType.code
         head.isSandboxed = ContentType.isActive(code: head.contentType)

@@ -8,8 +8,8 @@ package struct ByteRange {
   private let first: Int64
   private let last: Int64
 
-  /// The most bytes that an owner copies out of a value. It sends the whole value from its log otherwise.
-  private static var maximumCut: Int { 1 << 20 }
+  /// Selects no bytes, as for HEAD.
+  package static var empty: ByteRange { ByteRange(FrameBounds(least: .max, most: .max))! }
 
   /// Nil for other units and for several ranges, which get the whole value. A malformed range selects nothing.
   package init?(field: UnsafeRawBufferPointer) {
@@ -29,7 +29,7 @@ package struct ByteRange {
       }
   }
 
-  /// A relayed get carries it in place of a counter's bounds.
+  /// A relayed get carries it in place of a counter's bounds, and `If-Range` in place of a JSON pointer.
   init?(_ bounds: FrameBounds) {
     guard bounds.least != .min else { return nil }
     (first, last) = (bounds.least, bounds.most)
@@ -44,21 +44,37 @@ package struct ByteRange {
     return start < end ? start..<end : nil
   }
 
-  /// Reduces a result for another node to the length of the whole value, and a record with the selected bytes.
-  func cut(_ whole: OperationResult, _ scratch: inout Scratch) -> OperationResult {
+  /// Whether the value of `If-Range`, which is empty without that field, permits a range of this revision.
+  package static func applies(to revision: Revision, ifRange validator: some Collection<UInt8>) -> Bool {
+    guard !validator.isEmpty else { return true }
+    let tag: [UInt8] = Array(unsafeUninitializedCapacity: 64) { $1 = Text.writeRevision(revision, to: $0.baseAddress!) }
+    return validator.elementsEqual([UInt8(ascii: "\"")] + tag + [UInt8(ascii: "\"")])
+  }
+
+  /// Reduces a result for another node to the selected bytes, which stay in the log.
+  func cut(_ whole: OperationResult) -> OperationResult {
     let range: Range<Int> = resolved(in: whole.value.count) ?? 0..<0
-    guard range.count <= Self.maximumCut else { return whole }
-    var (result, bytes): (OperationResult, [UInt8]) = (OperationResult(stored: .partialContent, whole.revision), [])
-    bytes.append(raw: whole.value.count)
-    RecordHead.append(value: UnsafeRawBufferPointer(rebasing: whole.value[range]), whole.contentType, to: &bytes)
-    (result.value, result.timeToLive) = (scratch.copy(bytes), whole.timeToLive)
+    // A part needs a new checksum, and the whole record has one.
+    guard range.count <= whole.value.count / 2 else { return whole }
+    var result: OperationResult = whole
+    (result.status, result.form, result.wholeLength) = (.partialContent, .value, UInt32(whole.value.count))
+    result.value = UnsafeRawBufferPointer(rebasing: whole.value[range])
     return result
   }
 
-  /// Reads the value of such a result.
-  package static func part(_ bytes: UnsafeRawBufferPointer) -> (total: Int, record: RecordView)? {
-    (try? RecordView(checkingLayout: UnsafeRawBufferPointer(rebasing: bytes.dropFirst(8)))).map {
-      (bytes.loadUnaligned(as: Int.self), $0)
-    }
+  /// The record that carries such a result over a link. It has no key, and its offset is the whole value's length.
+  ///
+  /// - Parameter isLong: whether to leave out the value, which is then sent from the log.
+  @inline(never)
+  static func record(of part: OperationResult, isLong: Bool, _ shard: inout Shard) -> UnsafeRawBufferPointer {
+    let head: RecordHead = RecordHead(
+      kind: .put, epoch: Epoch(0), offset: Offset(UInt64(part.wholeLength)), time: 0,
+      expiry: part.timeToLive > 0 ? shard.wall + part.timeToLive : 0, contentType: part.contentType)
+    let (start, copied): (Int, Int) = (head.prefixCount, isLong ? 0 : part.value.count)
+    let base: UnsafeMutableRawPointer = shard.turn.scratch.take(RecordLayout.padded(start + copied))
+    head.write(to: base, length: start + part.value.count, mapCount: 0, keyCount: 0)
+    if copied > 0 { (base + start).copyMemory(from: part.value.baseAddress!, byteCount: copied) }
+    RecordLayout.seal(base, valueStart: start, value: part.value.baseAddress, valueCount: part.value.count)
+    return UnsafeRawBufferPointer(start: base, count: start + copied)
   }
 }

@@ -166,9 +166,10 @@ extension Keyspace {
     case let failure?: return discardStaged(operation, OperationResult(failure.problem), &shard)
     }
     if kind == .get, operation.pointee.isRelayed, let current,
-      let range: ByteRange = operation.pointee.options.bounds.flatMap(ByteRange.init)
+      let range: ByteRange = operation.pointee.options.bounds.flatMap(ByteRange.init),
+      ByteRange.applies(to: current.tag(in: partition), ifRange: operation.pointee.options.pointer)
     {
-      return range.cut(found(current, partition, shard), &shard.turn.scratch)
+      return range.cut(found(current, partition, shard))
     }
     if let current, returnsOld, kind != .touch { return executeReturningOld(current, operation, &shard) }
     return executeUnconditionally(operation, current: current, &shard)

@@ -116,7 +116,7 @@ package struct OperationOptions {
   package var ifMatch = UnsafeRawBufferPointer(start: nil, count: 0)
   package var ifNoneMatch = UnsafeRawBufferPointer(start: nil, count: 0)
   /// The JSON Pointer of `at`, unescaped from the query but not from RFC 6901's own escapes.
-  var pointer = UnsafeRawBufferPointer(start: nil, count: 0)
+  package var pointer = UnsafeRawBufferPointer(start: nil, count: 0)
   /// Empty if absent.
   package var idempotencyKey = UnsafeRawBufferPointer(start: nil, count: 0)
   /// Of everything that makes two requests the same, when there is an idempotency key.
@@ -301,6 +301,8 @@ package struct OperationResult {
   package var timeToLive: UInt64 = 0
   /// The methods a resource takes, with 405 and OPTIONS.
   var allow: StaticString?
+  /// With `partialContent`: the length of the whole value. It occupies padding here.
+  package var wholeLength: UInt32 = 0
   /// Why it failed. If its message is empty, the value is the message.
   package var problem = Problem(.internalError)
 

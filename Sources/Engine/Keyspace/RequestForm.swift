@@ -112,7 +112,9 @@ extension OperationTerms {
     if options.ifMatch.count > 0 { match = options.ifMatch }
     if options.ifNoneMatch.count > 0 { noneMatch = options.ifNoneMatch }
     let hasPointer = operation.pointee.kind.frameOperation.hasPointer
-    if hasPointer || (operation.pointee.kind == .increment && options.pointer.count > 0) { pointer = options.pointer }
+    if hasPointer || options.pointer.count > 0 && [.increment, .get].contains(operation.pointee.kind) {
+      pointer = options.pointer
+    }
     if options.concern != .majority || options.readLevel != .local || options.timeout > 0 || options.sync != .inherited
     {
       concern = FrameConcern(

@@ -153,7 +153,9 @@ extension Operation {
     switch operation.pointee.kind {
     case .append, .touch, .pointerGet, .pointerSet, .pointerRemove, .mergePatch, .jsonPatch: true
     case .increment: operation.pointee.hasOptions && !operation.pointee.options.pointer.isEmpty
-    case .get, .put, .delete: operation.pointee.hasOptions && copiesValue(operation)
+    // A byte range for another node is hashed.
+    case .get: operation.pointee.hasOptions && operation.pointee.isRelayed && operation.pointee.options.bounds != nil
+    case .put, .delete: operation.pointee.hasOptions && copiesValue(operation)
     default: false
     }
   }
@@ -162,7 +164,6 @@ extension Operation {
   @inline(__always)
   static func copiesValue(_ operation: UnsafePointer<Operation>) -> Bool {
     switch operation.pointee.kind {
-    case .get: operation.pointee.isRelayed && operation.pointee.options.bounds != nil
     case .put, .delete, .touch: operation.pointee.options.bounds?.returnsOld == true
     case .pointerGet, .takeMessages: true
     case .readGroups: GroupRequest.listsDeadLetters(operation.pointee.body)
