@@ -1330,6 +1330,8 @@ paths:
           $ref: '#/components/responses/Forbidden'
         '409':
           $ref: '#/components/responses/Conflict'
+        '413':
+          $ref: '#/components/responses/ContentTooLarge'
         '503':
           $ref: '#/components/responses/Unavailable'
         '504':

@@ -23,6 +23,7 @@ extension MapSettings {
   /// Reads a JSON object of settings, each optional. Omitted ones are taken from `base`.
   init(_ body: UnsafeRawBufferPointer, over base: MapSettings = MapSettings()) throws(Problem) {
     self = base
+    try JSONValue.checkSize(ofSettings: body)
     let document: JSONValue
     do {
       document = try JSONValue(validating: body)

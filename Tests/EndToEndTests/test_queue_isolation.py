@@ -98,3 +98,10 @@ def test_pipelined_requests_do_not_overtake_a_waiting_put(single: Node) -> None:
                     + request("GET", "/lock") + request("DELETE", "/lock"))
         assert (client.response().status, client.response().body, client.response().status) == (201, b"new", 204)
     single.call("GET", "/lock").problem(404)
+
+
+def test_large_settings_are_not_parsed(single: Node) -> None:
+    queue = Queue(single)
+    for target in queue.path, queue.target:
+        single.call("PUT", target, json.dumps(dict.fromkeys(range(10_000)))).problem(413)
+        single.call("PUT", target, json.dumps(dict.fromkeys(range(100)))).problem(400)

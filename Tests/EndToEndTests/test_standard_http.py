@@ -59,6 +59,11 @@ def test_only_the_requested_bytes_are_relayed(nodes: list[Node], key: str, query
             assert response.header("content-range" if body else "content-length").endswith(str(len(value)))
 
 
+def test_an_overlong_range_is_not_parsed(node: Node, key: str) -> None:
+    node.call("PUT", key, "abc")
+    node.call("GET", key, None, {"Range": f"bytes={'0' * 200}-1"}).problem(416)
+
+
 def test_ranges_respect_conditions(nodes: list[Node], key: str) -> None:
     old, tag = (nodes[0].call("PUT", key, value).header("etag") for value in ("old", "abcdef"))
     assert nodes[0].call("POST", f"{key}?op=touch&ttl=1h&w=all", b"").status < 300

@@ -8,6 +8,8 @@ package struct ByteRange {
   private let first: Int64
   private let last: Int64
 
+  /// A longer field is malformed. Two 64-bit numbers need 47 bytes.
+  private static var maximumField: Int { 128 }
   /// Selects no bytes, as for HEAD.
   package static var empty: ByteRange { ByteRange(FrameBounds(least: .max, most: .max))! }
 
@@ -16,6 +18,10 @@ package struct ByteRange {
     guard UnsafeRawBufferPointer(rebasing: field.prefix(6)).equalsIgnoringCase("bytes="),
       !field.contains(UInt8(ascii: ","))
     else { return nil }
+    guard field.count <= Self.maximumField else {
+      (first, last) = (.max, .max)
+      return
+    }
     let parts: [String] = field.dropFirst(6).drop { $0 == UInt8(ascii: " ") }.split(
       separator: UInt8(ascii: "-"), omittingEmptySubsequences: false
     ).map { String(decoding: $0, as: UTF8.self) }

@@ -56,6 +56,7 @@ package struct LogSettings: Equatable {
 
   /// Takes over what the body of `PUT /v1/logs/{log}` says: `{"keep":{"messages":…,"age":…,"bytes":…}}`.
   mutating func read(_ body: UnsafeRawBufferPointer) throws(Problem) {
+    try JSONValue.checkSize(ofSettings: body)
     guard let document = try? JSONValue(validating: body), document.kind == .object else { throw .badLogSettings }
     (messages, age, bytes) = (0, 0, 0)
     try document.refuseRepeatedSettings()
@@ -151,11 +152,17 @@ extension Problem {
 }
 
 extension JSONValue {
+  /// Refuses the settings of a map, log or group if parsing them would delay other clients.
+  package static func checkSize(ofSettings body: UnsafeRawBufferPointer) throws(Problem) {
+    guard body.count <= 64 << 10 else { throw Problem(.tooLarge, "Settings are limited to 64 KiB.") }
+  }
+
   /// Refuses an object that has a member twice, since their order would decide which one counts.
   package func refuseRepeatedSettings() throws(Problem) {
     var names: Set<[UInt8]> = []
     var all = members()
-    while let member = all.next() {
+    // An object with more members has an unknown one, which the caller refuses.
+    while names.count < 32, let member = all.next() {
       var name: [UInt8] = []
       _ = member.name.string(into: &name)
       guard names.insert(name).inserted else { throw Problem(.invalid, "The settings have a duplicate member.") }

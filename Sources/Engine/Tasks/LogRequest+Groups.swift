@@ -47,6 +47,7 @@ extension LogRequest {
 
   private func settings(_ shard: inout Shard) throws(Problem) -> [UInt8] {
     guard !body.isEmpty else { return [] }
+    try JSONValue.checkSize(ofSettings: body)
     guard let document: JSONValue = try? JSONValue(validating: shard.turn.scratch.plainJSON(body)),
       document.kind == .object || document.isUnsetObject
     else { throw .badGroupSettings }
