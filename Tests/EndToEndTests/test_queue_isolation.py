@@ -105,3 +105,12 @@ def test_large_settings_are_not_parsed(single: Node) -> None:
     for target in queue.path, queue.target:
         single.call("PUT", target, json.dumps(dict.fromkeys(range(10_000)))).problem(413)
         single.call("PUT", target, json.dumps(dict.fromkeys(range(100)))).problem(400)
+
+
+def test_appends_that_consult_many_groups_yield(single: Node) -> None:
+    queue = Queue(single)
+    for number in range(32):
+        Queue(single, queue.log, f"g{number}").configure()
+    call(single, "PUT", queue.path, '{"keep":{"messages":1}}')
+    queue.add("a")
+    assert turns(single, request("POST", queue.path, b"x"), 600, 429) >= 25

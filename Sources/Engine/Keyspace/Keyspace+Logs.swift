@@ -46,7 +46,7 @@ extension Keyspace {
         operation.pointee.options.keyRate != .low || SessionKey(operation.pointee.options.idempotencyKey) != nil
       if isBusy, shard.cluster.permits(.sessions) { resultKey = nil }
     }
-    if settings.groups != .absent, isQueueFull(key, settings, adding: count, bytes: body.count, shard) {
+    if settings.groups != .absent, isQueueFull(key, settings, adding: count, bytes: body.count, &shard) {
       return OperationResult(.queueFull)
     }
     guard shard.store.hasRoomForMessages(count, bytes: body.count, name: key.keyCount, time: shard.wall) else {
@@ -85,7 +85,7 @@ extension Keyspace {
         revision = try shard.store.appendMessage(
           body, contentType, to: key.name, at: start, in: key.partition, time: shard.wall)
       }
-      if settings.hasLimits { trim(key, settings, &shard) }
+      if settings.hasLimits { trim(key, settings, isAppend: true, &shard) }
       events.append(.changedLog(key.partition))
       return appended(start - settings.base, count, isSplit, revision, &shard)
     } catch {
@@ -256,7 +256,7 @@ extension Keyspace {
   }
 
   /// Advances the log's first position to enforce its limits, if enough messages are dropped to justify a record.
-  mutating func trim(_ key: KeyRef, _ old: LogSettings, _ shard: inout Shard) {
+  mutating func trim(_ key: KeyRef, _ old: LogSettings, isAppend: Bool = false, _ shard: inout Shard) {
     guard let log = shard.store.messageLog(key.name, in: key.partition) else { return }
     var limits: LogSettings = old
     limits.groups = .absent
@@ -266,7 +266,9 @@ extension Keyspace {
       let average = max(1, log.pointee.bytes / max(1, log.pointee.count))
       first = max(first, min(log.pointee.first + UInt64(surplus / average) + 1, log.pointee.end - 1))
     }
-    if old.groups != .absent { first = firstNeeded(of: key, log, old, limited: first, shard) }
+    // An append finishes no message, so the groups matter only if the limits would drop some.
+    if isAppend, first < old.first + log.pointee.trimStep { return }
+    if old.groups != .absent { first = firstNeeded(of: key, log, old, limited: first, &shard) }
     guard first >= old.first + log.pointee.trimStep else { return }
     var settings = old
     settings.first = first

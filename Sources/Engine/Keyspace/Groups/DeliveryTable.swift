@@ -66,6 +66,12 @@ struct DeliveryTable {
     count = pages.reduce(0) { $0 + $1.summary.count }
   }
 
+  /// Reads only `firstID` from what `save` has appended. Only an empty table has an empty page.
+  static func firstID(in bytes: UnsafeRawBufferPointer) -> UInt64 {
+    let first: Summary = bytes.loadUnaligned(fromByteOffset: 8, as: Summary.self)
+    return first.count == 0 && bytes.loadUnaligned(as: Int.self) == 1 ? .max : first.firstID
+  }
+
   /// The lowest id and the earliest deadline, as of the last save; `.max` if it is empty.
   var firstID: UInt64 { count == 0 ? .max : pages[0].summary.firstID }
   var earliestDeadline: UInt64 { pages.reduce(.max) { min($0, $1.summary.earliest) } }

@@ -149,29 +149,31 @@ extension Keyspace {
   /// The first stored position that a log with groups keeps, given the first one under its limits.
   func firstNeeded(
     of key: KeyRef, _ log: UnsafeMutablePointer<MessageLog>, _ settings: LogSettings, limited: UInt64,
-    _ shard: borrowing Shard
+    _ shard: inout Shard
   ) -> UInt64 {
     guard settings.groups == .present else { return settings.first }
-    let groups: [ConsumerGroup] = shard.store.groups(of: key)
-    guard let floor: UInt64 = groups.map({ $0.floor + settings.base }).min() else { return limited }
+    guard let groups: GroupRetention = GroupRetention(of: key, settings, &shard) else { return limited }
     // Each trim writes a record, so a few small messages wait for more.
-    let gain: Int = (Int(floor) - Int(settings.first)) * (log.pointee.bytes / max(1, log.pointee.count))
-    return groups.contains { $0.state.trim != 0 } && gain >= 8 << 10 ? floor : min(floor, limited)
+    let gain: Int = (Int(groups.floor) - Int(settings.first)) * (log.pointee.bytes / max(1, log.pointee.count))
+    return groups.trims && gain >= 8 << 10 ? groups.floor : min(groups.floor, limited)
   }
 
   /// Whether more messages would make a log's limits drop some that a group has not finished.
-  func isQueueFull(_ key: KeyRef, _ settings: LogSettings, adding count: Int, bytes: Int, _ shard: borrowing Shard)
-    -> Bool
+  func isQueueFull(_ key: KeyRef, _ settings: LogSettings, adding count: Int, bytes: Int, _ shard: inout Shard) -> Bool
   {
-    guard settings.messages | settings.bytes != 0, let floor: UInt64 = shard.store.groups(of: key).map(\.floor).min()
-    else { return false }
-    let unfinished: Int = Int(end(of: key, settings, shard)) - Int(floor + settings.base)
-    // Otherwise a request that exceeds the limits by itself would be refused forever.
-    guard unfinished > 0 else { return false }
+    guard settings.messages | settings.bytes != 0 else { return false }
+    let end: UInt64 = end(of: key, settings, shard)
     let average: Int =
       shard.store.messageLog(key.name, in: key.partition).map { $0.pointee.bytes / max(1, $0.pointee.count) } ?? 0
-    return settings.messages > 0 && unfinished + count > settings.messages
-      || settings.bytes > 0 && unfinished * average + bytes > settings.bytes
+    func exceedsLimits(from first: UInt64) -> Bool {
+      // Otherwise a request that exceeds the limits by itself would be refused forever.
+      guard first < end else { return false }
+      let kept: Int = Int(end - first)
+      return settings.messages > 0 && kept + count > settings.messages
+        || settings.bytes > 0 && kept * average + bytes > settings.bytes
+    }
+    guard exceedsLimits(from: settings.first) else { return false }
+    return exceedsLimits(from: GroupRetention(of: key, settings, &shard)?.floor ?? end)
   }
 
   // MARK: Results
