@@ -209,6 +209,22 @@ def test_a_full_node_drains_its_queue(io: str, count: int, size: int, failures: 
         assert queue.figures() == (1, 0, failures)
 
 
+def fail_until_blocked(queue: Queue) -> None:
+    while (response := queue.node.call("POST", f"{queue.target}&op=take&limit=200&wait=2s", b"")).status == 200:
+        assert response.json()["messages"], queue.status()
+        queue.update("retry", response.json()["messages"])
+    assert "op=discard" in response.problem(507)["detail"]
+
+
+def test_takes_report_dead_letters_that_block_a_group(io: str) -> None:
+    with settled_nodes(io, 1, memory="32MiB") as (node,):
+        queue = Queue(node).configure(attempts=1)
+        fill(queue, 1000)
+        fail_until_blocked(queue)
+        queue.post("requeue")
+        assert queue.take()
+
+
 def test_a_cache_that_is_full_of_jobs_refuses_appends_at_once(io: str) -> None:
     with settled_nodes(io, 3, "--evict", "lru", memory="32MiB") as nodes:
         queue = Queue(nodes[0]).configure(trim=True)
@@ -222,8 +238,7 @@ def test_a_node_that_is_full_of_dead_letters_can_be_emptied(io: str, remedy: str
     with settled_nodes(io, 1, memory="32MiB") as (node,):
         queue = Queue(node).configure(trim=True, attempts=1)
         fill(queue, 200)
-        while messages := queue.take(200, wait="2s"):
-            queue.update("retry", messages)
+        fail_until_blocked(queue)
         if remedy == "delete":
             assert node.call("DELETE", queue.target).status == 204
             return

@@ -189,25 +189,31 @@ struct ConsumerGroup {
   private static var copyRetry: UInt64 { 1000 }
 
   /// Copies the next dead letters out of the log, and saves the group if there were any.
-  mutating func moveDeadLetters(_ shard: inout Shard) throws(StoreError) {
+  ///
+  /// - Returns: false if they find no memory, and keep waiting messages from being taken.
+  mutating func moveDeadLetters(_ shard: inout Shard) throws(StoreError) -> Bool {
     let dead: [Delivery] = deliveries.due(at: shard.wall, limit: Limits.takenMessages, shard.store).filter(isExhausted)
-    guard !dead.isEmpty else { return }
+    guard !dead.isEmpty else { return true }
     var moved: ConsumerGroup = self
     for delivery in dead where moved.changes.bytes < Self.sliceBytes {
       moved.finish(delivery, shard.store)
       if let letter: DeadLetter = content(of: delivery, shard.store) { moved.add(letter) }
     }
+    shard.turn.budget.charge(moved.changes.bytes + dead.count * TurnBudget.operationCost)
     // On a full node, a copy is worth the overdraft if it lets the log drop many finished messages.
     let freesMore: Bool = state.next - floor > 2 * deliveries.count
     if (try? moved.save(claim: freesMore ? .adjustment : .write, &shard)) != nil {
       self = moved
-      return
+      return true
     }
+    // They stay due, so that every take tries again or reports the cause.
+    guard waiting == 0 || deliveries.count < Limits.unfinishedMessages else { return false }
     for var delivery in dead {
       (delivery.deadline, delivery.isHeld) = (shard.wall + Self.copyRetry, false)
       deliveries.set(delivery.id, to: delivery, shard.store)
     }
     try save(&shard)
+    return true
   }
 
   mutating func add(_ letter: DeadLetter) {

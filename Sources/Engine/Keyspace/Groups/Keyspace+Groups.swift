@@ -39,7 +39,7 @@ extension Keyspace {
     _ request: GroupRequest, token: UInt64, from group: inout ConsumerGroup, _ shard: inout Shard
   ) throws(StoreError) -> OperationResult {
     let floor: UInt64 = group.floor
-    try group.moveDeadLetters(&shard)
+    let isBlocked: Bool = try !group.moveDeadLetters(&shard)
     let isAvailable: Bool = group.availableAt <= shard.wall
     var list: MessageList = MessageList()
     group.take(request, token: token, shard) {
@@ -48,6 +48,7 @@ extension Keyspace {
     if isAvailable || list.count > 0 { try group.save(&shard) }
     if group.floor != floor { trimFinished(group.keys.log, &shard) }
     shard.turn.budget.charge(list.count * Self.deliveryCost)
+    if isBlocked, list.count == 0 { return OperationResult(.blockedByDeadLetters) }
     // The deliveries follow their messages in the partition, so a confirmed result has only committed messages.
     return list.count == 0
       ? OperationResult(status: .accepted) : written(json(list.text + "]}\n".utf8, &shard), group, shard)
@@ -217,6 +218,11 @@ extension Problem {
   }
   static var queueFull: Problem {
     Problem(.tooManyRequests, "Not applied: the log's limits are reached by messages that a group has not finished.")
+  }
+  static var blockedByDeadLetters: Problem {
+    Problem(
+      .outOfMemory,
+      "The node has no memory for the group's dead letters. Use op=discard or op=requeue, or raise --memory.")
   }
   static var deletingGroups: Problem {
     Problem(
