@@ -57,7 +57,7 @@ extension EndpointState: EndpointService {
         let task: FrameListingTask = try FrameListingTask(operation, &core)
         task.replyTo = target(&core)
         task.start(&core)
-      case .put, .takeMessages, .updateMessages, .readGroups, .setGroup:
+      case .put, .takeMessages, .updateMessages, .readGroups, .setGroup, .setLog:
         let task: WaitingWriteTask = try WaitingWriteTask(operation.pointee, &core)
         task.replyTo = target(&core)
         task.start(&core)

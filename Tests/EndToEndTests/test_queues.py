@@ -227,3 +227,17 @@ def test_roles_and_prefixes_apply_to_groups(start: Callable[..., Node], tmp_path
             ("POST", "done=g.1.0.1", 2, 409), ("POST", "group=g&op=discard", 2, 200), ("DELETE", "group=g", 3, 204)]:
         assert [node.call(method, f"/v1/logs/jobs?{query}", None, {"Authorization": f"Bearer {str(n) * 20}"}).status
                 for n in range(refused + 1)] == [403] * refused + [status], (method, query)
+
+
+@pytest.mark.parametrize("protocol", ["http", "frames"])
+def test_one_request_deletes_a_log_with_many_dead_letters(queue: Queue, protocol: str) -> None:
+    queue.configure(attempts=1).add(range(600))
+    queue.drain("retry")
+    if protocol == "http":
+        for _ in range(2):
+            assert queue.node.call("DELETE", queue.path, None, {"Idempotency-Key": queue.log}).status == 204
+    else:
+        set_log = 15
+        with queue.node.frames() as connection:
+            assert connection.one(set_log, queue.log.encode()).status == 204
+    queue.node.call("GET", queue.target).problem(404)

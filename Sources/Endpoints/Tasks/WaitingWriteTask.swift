@@ -4,9 +4,11 @@ import ServerWire
 import Topology
 import Wire
 
-/// Serves a put with `wait` or an operation on a consumer group, for HTTP and frames alike.
+/// Serves a put with `wait`, an operation on a consumer group or the deletion of a log, for HTTP and frames alike.
 ///
-/// The owner answers `accepted` when the operation should be sent again: its turn has come, or an interval has passed.
+/// The owner answers `accepted` when the operation should be sent again: its turn has come, an interval has passed, or
+/// more dead letters are to be deleted.
+///
 /// The idempotency key keeps its place in the owner's `WaitLines`, and makes it safe to repeat after a failover.
 final class WaitingWriteTask: RequestTask {
   var id: UInt32 = 0
@@ -25,7 +27,7 @@ final class WaitingWriteTask: RequestTask {
   private static var retryInterval: UInt64 { 20_000_000 }
 
   init(_ request: Operation, _ context: inout some TaskHost) throws(Problem) {
-    guard context.cluster.permits(.queues) else { throw .needs(.queues) }
+    guard request.kind == .setLog || context.cluster.permits(.queues) else { throw .needs(.queues) }
     guard !request.isStaged, request.body.count <= (request.kind == .put ? Limits.waitingValue : Limits.largeValue)
     else { throw .waitingValueTooLarge }
     guard !request.hasOptions || !request.options.isChecked else {
@@ -37,7 +39,8 @@ final class WaitingWriteTask: RequestTask {
     timeout = UInt64(operation.options.timeout > 0 ? Int(operation.options.timeout) : context.limits.writeTimeout)
     retryDeadline = context.monotonicMilliseconds + timeout
     operation.copyBytes(to: &memory)
-    if operation.kind != .put { operation.options.concern = .majority }
+    if operation.kind.concernsGroup { operation.options.concern = .majority }
+    if operation.kind == .setLog { operation.options.range = nil }
     if operation.kind == .readGroups { operation.readAtOwner() }
     if operation.kind == .takeMessages { operation.options.range = FrameRange() }
     if operation.isWaitingWrite, operation.options.idempotencyKey.isEmpty {
@@ -116,7 +119,7 @@ final class WaitingWriteTask: RequestTask {
 
   private func finish(_ result: OperationResult, _ context: inout some TaskHost) {
     var result: OperationResult = result
-    if operation.kind != .put { result.hasRevision = false }
+    if operation.kind.concernsGroup { result.hasRevision = false }
     context.tasks.remove(id)
     context.finish(replyTo, result, pin: .none)
   }

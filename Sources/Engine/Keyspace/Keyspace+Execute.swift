@@ -94,7 +94,7 @@ extension Keyspace {
       return discardStaged(operation, OperationResult(.tooManyResults), &shard)
     }
     let result = executeChecked(operation, &shard)
-    let isInterim: Bool = operation.pointee.kind == .setGroup && result.status == .accepted
+    let isInterim: Bool = result.status == .accepted && [.setGroup, .setLog].contains(operation.pointee.kind)
     if isRepeatable, !result.status.isServerError, result.status != .tooManyRequests, !isInterim {
       remember(result, of: operation, Fingerprint(of: operation), &shard)
     }

@@ -225,7 +225,7 @@ extension Keyspace {
     }
     do {
       if isRemoval, settings.groups != .absent, try !deleteGroups(of: key, &shard) {
-        return OperationResult(.deletingGroups)
+        return OperationResult(stored: .accepted, shard.lastRevision(in: key.partition))
       }
       if !isRemoval, case let created = try createLog(key, &shard) {
         (settings.first, settings.base) = (created.first, created.base)

@@ -82,7 +82,7 @@ package enum OperationKind: UInt8, CaseIterable {
   /// Whether it concerns a whole map, so that a task serves it.
   @inline(__always) var concernsMap: Bool { rawValue >= OperationKind.readMapSettings.rawValue && !concernsGroup }
 
-  @inline(__always) var concernsGroup: Bool { rawValue >= OperationKind.takeMessages.rawValue }
+  @inline(__always) package var concernsGroup: Bool { rawValue >= OperationKind.takeMessages.rawValue }
 
   /// Whether clients rely on its order among the operations on its key. Only the core of the key's partition relays
   /// such an operation, so that they all take one path.

@@ -76,6 +76,7 @@ extension Operation {
       return operation.pointee.body.first == RangeQuery.marker || ListingTerms(operation.pointee.body)?.isWhole == true
     }
     if kind.concernsGroup || operation.pointee.isWaitingWrite { return !operation.pointee.isRelayed }
+    if kind == .setLog { return operation.pointee.body.isEmpty && !operation.pointee.isRelayed }
     guard kind == .summarize else { return kind.concernsMap }
     return operation.pointee.body.first == SummaryRequest.Subject.activity.rawValue
   }

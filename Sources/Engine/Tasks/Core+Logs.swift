@@ -117,7 +117,11 @@ extension Core {
     var operation = Operation(.setLog, log: request.name, body: isRemoval ? none : request.body)
     operation.options.sync = sync
     try KeyRequest.readIdempotencyKey(request.head, request.bytes, &operation, limit: shard.limits.idempotencyKey)
-    endpoints.writeLog(operation, request.entry, &self)
+    guard isRemoval else { return endpoints.writeLog(operation, request.entry, &self) }
+    connections.meterKey(of: &operation, from: request.entry.connection, shard)
+    request.entry.holdLaterRequests()
+    try endpoints.serve(
+      operation, Endpoint.Request(head: request.head, bytes: request.bytes, body: none, entry: request.entry), &self)
   }
 }
 

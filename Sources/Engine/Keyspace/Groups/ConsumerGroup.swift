@@ -267,6 +267,7 @@ struct ConsumerGroup {
     for delivery in copies.prefix(Limits.takenMessages) { finish(delivery, shard.store) }
     guard max(copies.count, removeLetters(limit: Limits.takenMessages, shard.store)) < Limits.takenMessages else {
       try save(&shard)
+      shard.turn.budget.exhaust()
       return false
     }
     _ = try keys.withKey(.state) { (key) throws(StoreError) in try shard.store.remove(key, time: shard.wall) }
