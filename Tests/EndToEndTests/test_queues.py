@@ -241,3 +241,15 @@ def test_one_request_deletes_a_log_with_many_dead_letters(queue: Queue, protocol
         with queue.node.frames() as connection:
             assert connection.one(set_log, queue.log.encode()).status == 204
     queue.node.call("GET", queue.target).problem(404)
+
+
+def test_a_take_that_is_repeated_too_late_gets_a_new_ticket(queue: Queue) -> None:
+    def take() -> list[dict]:
+        target = f"{queue.target}&op=take&ttl=1ms&wait=10s"
+        return queue.node.call("POST", target, b"", {"Idempotency-Key": "k"}).json()["messages"]
+
+    queue.add("a")
+    first = take()
+    second = until(lambda: [each for each in take() if each["attempt"] > first[0]["attempt"]], "the message returns")
+    queue.send("done", first).problem(409)
+    queue.update("done", second)

@@ -157,7 +157,7 @@ struct ConsumerGroup {
       let wasTaken: Bool = Delivery(id: ticket.id).letter.map { $0 < state.firstRequeued } ?? (ticket.id < state.next)
       return request.action == .done && wasTaken && !mayBeDead(ticket, shard.store)
     }
-    guard delivery.token == ticket.token else { return false }
+    guard delivery.ticketToken == ticket.token else { return false }
     if request.action == .done {
       finish(delivery, shard.store)
       return true

@@ -6,7 +6,7 @@ struct Delivery: BitwiseCopyable {
   let id: UInt64
   /// From when it can be taken again, by the cluster's time.
   var deadline: UInt64 = 0
-  /// Identifies the request that took it last. It is part of the ticket.
+  /// Identifies the request that took it last.
   var token: UInt64 = 0
   var attempts: UInt32 = 0
   /// 1 until its worker gives it back.
@@ -19,6 +19,8 @@ struct Delivery: BitwiseCopyable {
   init(id: UInt64) { self.id = id }
 
   var letter: UInt64? { id >= Self.letterBit ? id - Self.letterBit : nil }
+  /// Differs between attempts, even if a repeated request has taken both.
+  var ticketToken: UInt64 { token ^ UInt64(attempts) }
   func isExhausted(after limit: UInt64) -> Bool { attempts >= limit || dead != 0 }
   /// Whether its last attempt is over.
   func isDead(after limit: UInt64, at now: UInt64) -> Bool { isExhausted(after: limit) && (deadline <= now || !isHeld) }

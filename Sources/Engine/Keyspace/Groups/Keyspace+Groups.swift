@@ -43,7 +43,7 @@ extension Keyspace {
     let isAvailable: Bool = group.availableAt <= shard.wall
     var list: MessageList = MessageList()
     group.take(request, token: token, shard) {
-      list.add($1, ticket: GroupTicket(position: $1.position, id: $0.id, token: token), group: request.group)
+      list.add($1, ticket: GroupTicket(position: $1.position, id: $0.id, token: $0.ticketToken), group: request.group)
     }
     if isAvailable || list.count > 0 { try group.save(&shard) }
     if group.floor != floor { trimFinished(group.keys.log, &shard) }
