@@ -124,6 +124,7 @@ def measure_column(binary: Path, column: Column, rows: list[str]) -> dict[str, C
             if row != IDLE and cell.is_violation:
                 background = total(cells[IDLE].large) * cell.large.seconds
                 cell.is_inconclusive = total(cell.large) - background <= MAXIMUM_GROWTH * total(cell.small)
+        cells[IDLE].is_inconclusive = column.is_periodic
     return cells
 
 
@@ -185,7 +186,7 @@ def main() -> int:
     violations = [cell.is_violation for cells in table.values() for cell in cells.values()]
     print(f"\n{sum(violations)} of {len(violations)} costs grow by a factor of more than {MAXIMUM_GROWTH}.")
     if any(cell.is_inconclusive for cells in table.values() for cell in cells.values()):
-        print("Cells marked ? may only reflect background work. Fix the idle cost of their column first.")
+        print("Cells marked ? may only reflect the background work of their column.")
     if failed:
         print(f"Not measured: {', '.join(failed)}.")
     return 2 if failed else int(any(violations))

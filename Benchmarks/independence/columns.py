@@ -19,6 +19,8 @@ class Column:
     size: int
     grow: Growth
     has_tokens: bool = False
+    # Whether each item needs periodic work, which exempts the idle second.
+    is_periodic: bool = False
 
 
 def stored(method: str, target: str, body: str, depth: int = 100) -> Growth:
@@ -34,10 +36,11 @@ def logs(node: Node, numbers: range) -> None:
     stored("PUT", "/v1/logs/other{}", '{"keep":{"messages":20,"age":"1h"}}')(node, numbers[::10])
 
 
-def clients(target: str, is_stream: bool = False, is_poll: bool = False) -> Growth:
+def clients(target: str, is_stream: bool = False, is_poll: bool = False, method: str = "GET") -> Growth:
     def grow(node: Node, numbers: range) -> None:
         for start in range(0, len(numbers), 50):
-            added = [node.add_bystander(target.format(number), is_stream) for number in numbers[start:start + 50]]
+            added = [node.add_bystander(target.format(number), is_stream, method)
+                     for number in numbers[start:start + 50]]
             if not is_poll:
                 for connection in added:
                     connection.receive()
@@ -45,6 +48,12 @@ def clients(target: str, is_stream: bool = False, is_poll: bool = False) -> Grow
             scripted.send(node.server.port, [node.request("GET", "/livez")])
 
     return grow
+
+
+def groups(node: Node, numbers: range) -> None:
+    """Each group has a log of its own, and a waiting take."""
+    stored("PUT", "/v1/logs/other{}?group=workers", "{}")(node, numbers)
+    clients("/v1/logs/other{}?group=workers&op=take&wait=1h", is_poll=True, method="POST")(node, numbers)
 
 
 def tokens(node: Node, numbers: range) -> None:
@@ -79,6 +88,7 @@ COLUMNS = {
     "atomic-polls": Column(1000, clients(ATOMIC + "/other{}?wait=1h", is_poll=True)),
     "log-polls": Column(1000, clients("/v1/logs/other{}?wait=1h", is_poll=True)),
     "log-streams": Column(1000, clients("/v1/logs/other{}", is_stream=True)),
+    "groups": Column(50, groups, is_periodic=True),
     "connections": Column(1000, clients(MAP + "/key")),
     "tokens": Column(100, tokens, has_tokens=True),
 }

@@ -100,6 +100,42 @@ def woken_poll(method: str, target: str, node: Node, _: int) -> Iterator[Action]
 
 
 @contextmanager
+def queue_job(node: Node, _: int) -> Iterator[Action]:
+    def action() -> None:
+        node.call("POST", "/v1/logs/queue", VALUE)
+        (message,) = json.loads(node.call("POST", "/v1/logs/queue?group=workers&op=take&wait=1h"))["messages"]
+        node.call("POST", f"/v1/logs/queue?done={message['ticket']}")
+
+    node.call("PUT", "/v1/logs/queue?group=workers", '{"trim":true}')
+    yield action
+
+
+@contextmanager
+def lock(node: Node, _: int) -> Iterator[Action]:
+    """A PUT that waits for a lock, and the DELETE that passes the lock on."""
+    def action() -> None:
+        waiter.send(node.request("PUT", f"{MAP}/lock?ttl=1h&wait=1h", "holder", "If-None-Match: *\r\n"))
+        node.call("GET", f"{MAP}/key")  # Keeps the DELETE from overtaking the PUT.
+        node.call("DELETE", f"{MAP}/lock")
+        waiter.receive()
+
+    node.call("PUT", f"{MAP}/lock", "holder")
+    with node.connect() as waiter:
+        yield action
+
+
+@contextmanager
+def delete_prefix(node: Node, _: int) -> Iterator[Action]:
+    """Stores three keys, and deletes them by their prefix."""
+    def action() -> None:
+        node.pipeline(node.request("PUT", f"{LISTED}/deleted{number}", "1") for number in range(3))
+        node.call("DELETE", f"{LISTED}?prefix=deleted")
+
+    node.call("GET", f"{LISTED}?prefix=deleted&order=key")  # Builds the index.
+    yield action
+
+
+@contextmanager
 def watched_put(node: Node, _: int) -> Iterator[Action]:
     def action() -> None:
         node.call("PUT", f"{MAP}/watched", VALUE)
@@ -176,6 +212,10 @@ ROWS: dict[str, Row] = {
     "woken-poll": partial(woken_poll, "PUT", f"{MAP}/polled"),
     "woken-atomic-poll": partial(woken_poll, "PUT", f"{ATOMIC}/polled"),
     "woken-log-poll": partial(woken_poll, "POST", "/v1/logs/polled"),
+    "queue-job": queue_job,
+    "lock": lock,
+    "byte-range": repeated("GET", f"{MAP}/key", fields="Range: bytes=10-19\r\n"),
+    "delete-prefix": delete_prefix,
     "frame-get": partial(frame, frames.GET, ""),
     "frame-put": partial(frame, frames.PUT, VALUE),
     "new-connection": new_connection,
