@@ -114,3 +114,11 @@ def test_appends_that_consult_many_groups_yield(single: Node) -> None:
     call(single, "PUT", queue.path, '{"keep":{"messages":1}}')
     queue.add("a")
     assert turns(single, request("POST", queue.path, b"x"), 600, 429) >= 25
+
+
+def test_an_append_stays_behind_one_that_waits_for_the_next_turn(single: Node) -> None:
+    path = Queue(single).path
+    plain, lines = request("POST", path, b"x"), request("POST", f"{path}?split=lines", b"x\n" * 1000)
+    with single.connect() as client:
+        client.send(plain + lines * 2 + plain)
+        assert [client.response().json().get("position") for _ in range(4)] == [1, None, None, 2002]

@@ -181,7 +181,9 @@ extension Core {
     let key = KeyRef.log(name, hash: template.pointee.hash)
     let entry = BatchEntry(append: connection, started: monotonic)
     shard.sample(1) { _ in SampledRequest(key, .log, writing: body.count, on: connection) }
-    guard !shard.isReplicated, shard.isHere(key.hash), shard.cluster.mayWrite(key.partition) else {
+    guard !shard.isReplicated, shard.isHere(key.hash), shard.cluster.mayWrite(key.partition),
+      operations.queue.backlog.isEmpty
+    else {
       var operation = Operation(.appendMessage, log: name, body: body)
       operation.contentType = RecordContentType(code: template.pointee.contentType)
       appendOnce(&operation, name, entry)
