@@ -21,6 +21,7 @@ extension Core {
     }
     if request.concernsGroup {
       let operation: Operation = try request.groupOperation(&shard)
+      if operation.kind == .takeMessages || operation.kind == .setGroup { request.entry.holdLaterRequests() }
       // Hundreds of tickets take as long to parse as a deep pipeline.
       shard.turn.inputBudget.charge(8 * operation.body.count)
       if 8 * operation.body.count > TurnBudget.stepCost { request.entry.connection.pointee.isBulk = true }
@@ -116,7 +117,11 @@ extension Core {
     var operation = Operation(.setLog, log: request.name, body: isRemoval ? none : request.body)
     operation.options.sync = sync
     try KeyRequest.readIdempotencyKey(request.head, request.bytes, &operation, limit: shard.limits.idempotencyKey)
-    endpoints.writeLog(operation, request.entry, &self)
+    guard isRemoval else { return endpoints.writeLog(operation, request.entry, &self) }
+    connections.meterKey(of: &operation, from: request.entry.connection, shard)
+    request.entry.holdLaterRequests()
+    try endpoints.serve(
+      operation, Endpoint.Request(head: request.head, bytes: request.bytes, body: none, entry: request.entry), &self)
   }
 }
 
@@ -176,7 +181,9 @@ extension Core {
     let key = KeyRef.log(name, hash: template.pointee.hash)
     let entry = BatchEntry(append: connection, started: monotonic)
     shard.sample(1) { _ in SampledRequest(key, .log, writing: body.count, on: connection) }
-    guard !shard.isReplicated, shard.isHere(key.hash), shard.cluster.mayWrite(key.partition) else {
+    guard !shard.isReplicated, shard.isHere(key.hash), shard.cluster.mayWrite(key.partition),
+      operations.queue.backlog.isEmpty
+    else {
       var operation = Operation(.appendMessage, log: name, body: body)
       operation.contentType = RecordContentType(code: template.pointee.contentType)
       appendOnce(&operation, name, entry)

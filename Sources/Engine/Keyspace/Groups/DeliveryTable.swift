@@ -6,7 +6,7 @@ struct Delivery: BitwiseCopyable {
   let id: UInt64
   /// From when it can be taken again, by the cluster's time.
   var deadline: UInt64 = 0
-  /// Identifies the request that took it last. It is part of the ticket.
+  /// Identifies the request that took it last.
   var token: UInt64 = 0
   var attempts: UInt32 = 0
   /// 1 until its worker gives it back.
@@ -19,6 +19,8 @@ struct Delivery: BitwiseCopyable {
   init(id: UInt64) { self.id = id }
 
   var letter: UInt64? { id >= Self.letterBit ? id - Self.letterBit : nil }
+  /// Differs between attempts, even if a repeated request has taken both.
+  var ticketToken: UInt64 { token ^ UInt64(attempts) }
   func isExhausted(after limit: UInt64) -> Bool { attempts >= limit || dead != 0 }
   /// Whether its last attempt is over.
   func isDead(after limit: UInt64, at now: UInt64) -> Bool { isExhausted(after: limit) && (deadline <= now || !isHeld) }
@@ -64,6 +66,12 @@ struct DeliveryTable {
     pages = [Summary](raw: bytes[8..<end]).map { Page(summary: $0) }
     pages[pages.count - 1].deliveries = [Delivery](raw: bytes[end...])
     count = pages.reduce(0) { $0 + $1.summary.count }
+  }
+
+  /// Reads only `firstID` from what `save` has appended. Only an empty table has an empty page.
+  static func firstID(in bytes: UnsafeRawBufferPointer) -> UInt64 {
+    let first: Summary = bytes.loadUnaligned(fromByteOffset: 8, as: Summary.self)
+    return first.count == 0 && bytes.loadUnaligned(as: Int.self) == 1 ? .max : first.firstID
   }
 
   /// The lowest id and the earliest deadline, as of the last save; `.max` if it is empty.

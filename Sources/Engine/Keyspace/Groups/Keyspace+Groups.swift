@@ -21,7 +21,9 @@ extension Keyspace {
       case .take: return try take(request, token: operation.pointee.waiterID, from: &group, &shard)
       case .done, .retry, .touch: return try update(request, in: &group, &shard)
       case .requeue, .discard: return try removeDeadLetters(request, from: &group, &shard)
-      case .listDead: return json(group.deadLetters(request, shard), &shard)
+      case .listDead:
+        shard.turn.budget.charge(group.deliveries.count * MemoryLayout<Delivery>.stride)
+        return json(group.deadLetters(request, shard), &shard)
       case .describe, .configure: return describe(&group, &shard)
       case .delete:
         let isGone: Bool = try group.delete(&shard)
@@ -37,15 +39,16 @@ extension Keyspace {
     _ request: GroupRequest, token: UInt64, from group: inout ConsumerGroup, _ shard: inout Shard
   ) throws(StoreError) -> OperationResult {
     let floor: UInt64 = group.floor
-    try group.moveDeadLetters(&shard)
+    let isBlocked: Bool = try !group.moveDeadLetters(&shard)
     let isAvailable: Bool = group.availableAt <= shard.wall
     var list: MessageList = MessageList()
     group.take(request, token: token, shard) {
-      list.add($1, ticket: GroupTicket(position: $1.position, id: $0.id, token: token), group: request.group)
+      list.add($1, ticket: GroupTicket(position: $1.position, id: $0.id, token: $0.ticketToken), group: request.group)
     }
     if isAvailable || list.count > 0 { try group.save(&shard) }
     if group.floor != floor { trimFinished(group.keys.log, &shard) }
-    shard.turn.budget.charge(list.text.count + list.count * Self.deliveryCost)
+    shard.turn.budget.charge(list.count * Self.deliveryCost)
+    if isBlocked, list.count == 0 { return OperationResult(.blockedByDeadLetters) }
     // The deliveries follow their messages in the partition, so a confirmed result has only committed messages.
     return list.count == 0
       ? OperationResult(status: .accepted) : written(json(list.text + "]}\n".utf8, &shard), group, shard)
@@ -147,29 +150,31 @@ extension Keyspace {
   /// The first stored position that a log with groups keeps, given the first one under its limits.
   func firstNeeded(
     of key: KeyRef, _ log: UnsafeMutablePointer<MessageLog>, _ settings: LogSettings, limited: UInt64,
-    _ shard: borrowing Shard
+    _ shard: inout Shard
   ) -> UInt64 {
     guard settings.groups == .present else { return settings.first }
-    let groups: [ConsumerGroup] = shard.store.groups(of: key)
-    guard let floor: UInt64 = groups.map({ $0.floor + settings.base }).min() else { return limited }
+    guard let groups: GroupRetention = GroupRetention(of: key, settings, &shard) else { return limited }
     // Each trim writes a record, so a few small messages wait for more.
-    let gain: Int = (Int(floor) - Int(settings.first)) * (log.pointee.bytes / max(1, log.pointee.count))
-    return groups.contains { $0.state.trim != 0 } && gain >= 8 << 10 ? floor : min(floor, limited)
+    let gain: Int = (Int(groups.floor) - Int(settings.first)) * (log.pointee.bytes / max(1, log.pointee.count))
+    return groups.trims && gain >= 8 << 10 ? groups.floor : min(groups.floor, limited)
   }
 
   /// Whether more messages would make a log's limits drop some that a group has not finished.
-  func isQueueFull(_ key: KeyRef, _ settings: LogSettings, adding count: Int, bytes: Int, _ shard: borrowing Shard)
-    -> Bool
+  func isQueueFull(_ key: KeyRef, _ settings: LogSettings, adding count: Int, bytes: Int, _ shard: inout Shard) -> Bool
   {
-    guard settings.messages | settings.bytes != 0, let floor: UInt64 = shard.store.groups(of: key).map(\.floor).min()
-    else { return false }
-    let unfinished: Int = Int(end(of: key, settings, shard)) - Int(floor + settings.base)
-    // Otherwise a request that exceeds the limits by itself would be refused forever.
-    guard unfinished > 0 else { return false }
+    guard settings.messages | settings.bytes != 0 else { return false }
+    let end: UInt64 = end(of: key, settings, shard)
     let average: Int =
       shard.store.messageLog(key.name, in: key.partition).map { $0.pointee.bytes / max(1, $0.pointee.count) } ?? 0
-    return settings.messages > 0 && unfinished + count > settings.messages
-      || settings.bytes > 0 && unfinished * average + bytes > settings.bytes
+    func exceedsLimits(from first: UInt64) -> Bool {
+      // Otherwise a request that exceeds the limits by itself would be refused forever.
+      guard first < end else { return false }
+      let kept: Int = Int(end - first)
+      return settings.messages > 0 && kept + count > settings.messages
+        || settings.bytes > 0 && kept * average + bytes > settings.bytes
+    }
+    guard exceedsLimits(from: settings.first) else { return false }
+    return exceedsLimits(from: GroupRetention(of: key, settings, &shard)?.floor ?? end)
   }
 
   // MARK: Results
@@ -189,6 +194,7 @@ extension Keyspace {
   }
 
   private func json(_ text: [UInt8], _ shard: inout Shard) -> OperationResult {
+    shard.turn.budget.charge(text.count)
     var result: OperationResult = OperationResult(value: shard.turn.scratch.copy(text))
     result.contentType = RecordContentType(code: ContentType.json)
     return result
@@ -212,6 +218,11 @@ extension Problem {
   }
   static var queueFull: Problem {
     Problem(.tooManyRequests, "Not applied: the log's limits are reached by messages that a group has not finished.")
+  }
+  static var blockedByDeadLetters: Problem {
+    Problem(
+      .outOfMemory,
+      "The node has no memory for the group's dead letters. Use op=discard or op=requeue, or raise --memory.")
   }
   static var deletingGroups: Problem {
     Problem(
