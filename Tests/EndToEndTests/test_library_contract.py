@@ -130,6 +130,24 @@ def test_results_take_memory_only_while_writes_are_in_flight(each, trio):
             assert used() - before < 400_000 and not waiting.has_line
 
 
+def test_many_hanging_writes_do_not_hold_back_the_results_of_other_maps(each, trio):
+    @each
+    def _(library):
+        values = dict.fromkeys(map(str, range(1000)), "v")
+        with running(memory="256MiB") as node, Driver(library, [node], timeout=100_000) as kv:
+            assert node.call("PUT", "/v1/maps/unserved", '{"mode":"checked"}').status < 300
+            hanging, used = [], []
+            for _ in range(2):
+                for _ in range(12):
+                    hanging.append(kv.start("set", map="unserved", key=str(len(hanging)), value="v"))
+                    for _ in range(3):
+                        kv.set_many(map="m", values=values)
+                used.append(trio.metric(node, "kvd_memory_bytes", kind="retry_results"))
+            # The results of the second round would take over 4 MB.
+            assert used[1] - used[0] < 1_000_000 and not any(write.has_line for write in hanging)
+            kv.kill()
+
+
 @pytest.mark.parametrize("idempotent", [True, False])
 def test_a_write_whose_response_is_lost_is_retried_unless_the_client_has_opted_out(each, idempotent):
     @each

@@ -16,7 +16,8 @@ export const enum Protection {
 
 /** A session takes no more writes while its floor lags this far, since nodes keep all results above the floor. */
 const MAX_LAG = 8192;
-const MAX_SESSIONS = 16;
+/** If this many spare sessions are in use, further writes get ordinary keys. */
+const MAX_SPARES = 256;
 
 function prefix(length: number, text: string): DataView {
   const bytes = Buffer.from(`${String.fromCharCode(length)}\0${text}`);
@@ -38,16 +39,32 @@ export class Session {
   floor = 1;
   /** By sequence number modulo `MAX_LAG`. */
   readonly isPending = new Uint8Array(MAX_LAG);
+  /** Of a spare session, the scope of all its unfinished writes. */
+  scope = "";
+
+  get isBlocked(): boolean {
+    return this.next - this.floor >= MAX_LAG;
+  }
 }
 
-/** Numbers a client's writes, and acknowledges those that are finished. */
+/** Writes with the same map or log and the same concern usually hang together. */
+function scopeOf({ isOnLog, map, key, conditions }: Operation): string {
+  return `${map}/${isOnLog ? key : ""}/${conditions?.concern}/${conditions?.sync}`;
+}
+
+/**
+ * Numbers a client's writes, and acknowledges those that are finished.
+ *
+ * All writes share one session, unless a hanging write blocks it. Each scope then uses a spare session of its own,
+ * so that further hanging writes do not hold back the results of the others.
+ */
 export class Sessions {
-  private current = new Session();
-  private readonly all = [this.current];
+  private readonly shared = new Session();
+  private readonly spares: Session[] = [];
 
   /** Gives a write its key when it is first sent. */
   assign(operation: Operation): void {
-    const session = operation.protection === Protection.sessionKey ? this.available() : undefined;
+    const session = operation.protection === Protection.sessionKey ? this.available(operation) : undefined;
     if (session === undefined) return void (operation.sequence = nextSequence());
     session.isPending[session.next % MAX_LAG] = 1;
     operation.session = session;
@@ -66,11 +83,14 @@ export class Sessions {
     while (session.floor < session.next && isPending[session.floor % MAX_LAG] === 0) session.floor++;
   }
 
-  private available(): Session | undefined {
-    if (this.current.next - this.current.floor < MAX_LAG) return this.current;
-    let idle = this.all.find(({ floor, next }) => floor === next);
-    if (!idle && this.all.length < MAX_SESSIONS) this.all.push((idle = new Session()));
-    return idle && (this.current = idle);
+  private available(operation: Operation): Session | undefined {
+    if (!this.shared.isBlocked) return this.shared;
+    const scope = scopeOf(operation);
+    let spare = this.spares.find((each) => each.scope === scope && !each.isBlocked);
+    spare ??= this.spares.find(({ floor, next }) => floor === next);
+    if (!spare && this.spares.length < MAX_SPARES) this.spares.push((spare = new Session()));
+    if (spare) spare.scope = scope;
+    return spare;
   }
 }
 

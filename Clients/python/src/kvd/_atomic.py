@@ -97,7 +97,7 @@ class AtomicOperations(KeyOperations[V]):
                     body=body)
         if core.ring.partitions:
             _, call.owner = core.ring.locate(self.name, operations[0].key, False)
-        response = yield from core.write(call) if is_write else core.call(call)
+        response = yield from core.write(call, self.name) if is_write else core.call(call)
         if response.status == 413 and is_write and core.is_idempotent and response.is_from_node:
             # Nodes remember at most 4 KiB of results for an idempotency key, and return more only without one.
             response = yield from core.write_with_key(dataclasses.replace(call, headers=""), "")

@@ -162,7 +162,8 @@ class BulkOperations(KeyOperations[V]):
     def _write_batch(self, batch: Batch, body: bytes, query: str, deadline: float, is_binary: bool) -> Op[Results]:
         core, call = self._core, Call(_WRITE, "POST", "/v1/batch", query, deadline, "", body)
         if core.modes.get(self.name) != "checked":
-            return core.write_batch(call, len(batch.keys), lambda call: self._execute(batch, call, is_binary))
+            return core.write_batch(call, self.name, len(batch.keys),
+                                    lambda call: self._execute(batch, call, is_binary))
         call.kind = Kind(core.jobs.lane(self.name, "write"), _is_any_batch, is_write=True, wait=JOB_TIME)
         call.headers = core.ordinary_key()
         call.is_repeatable = core.is_idempotent

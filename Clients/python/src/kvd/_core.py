@@ -19,7 +19,7 @@ from ._jobs import Jobs
 from ._monitor import Monitor
 from ._recent import RecentWrites
 from ._ring import Ring
-from ._session import Session
+from ._session import Reservation, Sessions
 from ._types import Duration, Mode, seconds
 
 T = TypeVar("T")
@@ -90,13 +90,13 @@ class Core:
         self.check_process()
         self.is_closed = True
         self.monitor.close()
-        self.session.waiters.wake_all()
+        self.sessions.waiters.wake_all()
 
     # Forks
 
     def _start_process(self) -> None:
         self._process = object()
-        self.session = Session()
+        self.sessions = Sessions()
         self.jobs = Jobs()
         self._waiting: set[object] = set()
         self._pid = os.getpid()
@@ -145,57 +145,57 @@ class Core:
 
     # Writes
 
-    def write(self, call: Call) -> Op[Response]:
-        """Sends a write with a session key."""
-        return self._in_session(call, 1, self.call)
+    def write(self, call: Call, name: str) -> Op[Response]:
+        """Sends a write to the map or log `name` with a session key."""
+        return self._in_session(call, name, 1, self.call)
 
-    def write_batch(self, call: Call, writes: int, send: Callable[[Call], Op[T]]) -> Op[T]:
+    def write_batch(self, call: Call, name: str, writes: int, send: Callable[[Call], Op[T]]) -> Op[T]:
         """Sends a batch with a session key. It waits for its turn without one, or that would acknowledge nothing."""
         if not self.is_idempotent:
-            return (yield from self._in_session(call, writes, send))
-        batches, ticket = self.session.batches, object()
+            return (yield from self._in_session(call, name, writes, send))
+        batches, ticket = self.sessions.batches, object()
         try:
             if not (yield from batches.enter(ticket, call.deadline, lambda: self.is_closed)):
                 raise self._give_up(False, "Too many earlier writes are unfinished.")
-            return (yield from self._in_session(call, writes, send))
+            return (yield from self._in_session(call, name, writes, send))
         finally:
             batches.leave(ticket)
 
-    def _in_session(self, call: Call, writes: int, send: Callable[[Call], Op[T]]) -> Op[T]:
+    def _in_session(self, call: Call, name: str, writes: int, send: Callable[[Call], Op[T]]) -> Op[T]:
         """Gives a write of `writes` keys a session key, which is acknowledged after `send` has returned."""
         if not self.monitor.is_ready:
             yield from self.connect(call.deadline)
         if not self.is_idempotent:
             call.is_repeatable = False
             return (yield from send(call))
-        session = self.session
-        sequence = self.try_session(call, writes) or (yield from self._await_session(call, writes))
+        sessions = self.sessions
+        reservation = self.try_session(call, name, writes) or (yield from self._await_session(call, name, writes))
         try:
             return (yield from send(call))
         finally:
-            session.end(sequence)
+            sessions.end(reservation)
 
-    def try_session(self, call: Call, writes: int) -> int:
-        """Adds a session key to the call, and returns its sequence number. Returns 0 if that is not possible now."""
+    def try_session(self, call: Call, name: str, writes: int) -> Reservation | None:
+        """Adds a session key to the call. Returns None if that is not possible now."""
         if not self.is_idempotent or not self.monitor.is_ready:
-            return 0
-        return self.session.begin(call, writes, self.cluster.version < TIMED_RESULTS_VERSION)
+            return None
+        return self.sessions.begin(call, name, writes, self.cluster.version < TIMED_RESULTS_VERSION)
 
-    def _await_session(self, call: Call, writes: int) -> Op[int]:
-        waiters, is_legacy = self.session.waiters, self.cluster.version < TIMED_RESULTS_VERSION
+    def _await_session(self, call: Call, name: str, writes: int) -> Op[Reservation]:
+        waiters, is_legacy = self.sessions.waiters, self.cluster.version < TIMED_RESULTS_VERSION
         while not self.is_closed and (remaining := call.deadline - monotonic()) > 0:
             # The limit covers a wakeup that was lost to a race or a cancellation.
             yield from waiters.wait(min(remaining, 0.1 if is_legacy else 2))
-            if sequence := self.try_session(call, writes):
+            if reservation := self.try_session(call, name, writes):
                 if is_legacy:
                     # The end of the oldest write may have admitted many.
                     waiters.wake_one()
-                return sequence
+                return reservation
         raise self._give_up(False, "Too many earlier writes are unfinished.")
 
     def ordinary_key(self) -> str:
         """Returns the header for `write_with_key`. It is empty if the client sends no idempotency keys."""
-        return self.session.ordinary_key() if self.is_idempotent else ""
+        return self.sessions.ordinary_key() if self.is_idempotent else ""
 
     def write_with_key(self, call: Call, header: str) -> Op[Response]:
         """Sends a write that could hold back the session's acknowledgements, or be applied after its response."""

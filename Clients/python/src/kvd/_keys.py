@@ -119,15 +119,15 @@ class KeyOperations(Generic[V]):
             response = yield from sending
         elif call.kind.wait == JOB_TIME:
             response = yield from core.write_with_key(call, core.ordinary_key())
-        elif sequence := core.try_session(call, 1):
+        elif reservation := core.try_session(call, self.name, 1):
             # This is `Core.write` without its generator, since this is the hot path.
-            session = core.session
+            sessions = core.sessions
             try:
                 response = yield from core.call(call)
             finally:
-                session.end(sequence)
+                sessions.end(reservation)
         else:
-            response = yield from core.write(call)
+            response = yield from core.write(call, self.name)
         if response.status < 300 and response.tag:
             version = response.version = parse_version(response.tag)
             is_deletion = call.method == "DELETE" and "&at=" not in call.query

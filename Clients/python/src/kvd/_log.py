@@ -76,7 +76,7 @@ class LogOperations(Generic[V]):
         core, body = self._core, self._codec.encode(value)
         response = yield from core.write(Call(
             _append_kind(concern), "POST", self._path, concern_parameter(concern), core.deadline(timeout),
-            f"Content-Type: {content_type(self._codec, body)}\r\n", body))
+            f"Content-Type: {content_type(self._codec, body)}\r\n", body), self.name)
         return int(json.loads(check(response).body)["position"])
 
     @iteration
@@ -124,11 +124,12 @@ class LogOperations(Generic[V]):
         limits = {"messages": messages, "age": None if age is None else format_duration(age), "bytes": size}
         body = dumps({"keep": {name: limit for name, limit in limits.items() if limit is not None}}).encode()
         call = Call(_CONFIGURE, "PUT", self._path, "", self._core.deadline(timeout), body=body)
-        check((yield from self._core.write(call)))
+        check((yield from self._core.write(call, self.name)))
 
     @operation
     def delete(self, *, timeout: Duration | None = None) -> Op[None]:
         """Deletes the log. It restarts at position 1."""
-        response = yield from self._core.write(Call(_DELETE, "DELETE", self._path, "", self._core.deadline(timeout)))
+        call = Call(_DELETE, "DELETE", self._path, "", self._core.deadline(timeout))
+        response = yield from self._core.write(call, self.name)
         if response.status != 404:
             check(response)

@@ -123,7 +123,7 @@ class QueueOperations(Generic[V, J]):
         kind = Kind("queue", has_member(member) if member else is_empty, is_write=method != "GET",
                     has_timeout=method == "POST", wait=2)
         call = Call(kind, method, self._log._path, self._query + query, self._core.deadline(timeout), body=body)
-        return self._core.write(call) if needs_key else self._core.call(call)
+        return self._core.write(call, self._log.name) if needs_key else self._core.call(call)
 
     @operation
     def create(self, *, timeout: Duration | None = None, attempts: int | None = None, trim: bool = True,

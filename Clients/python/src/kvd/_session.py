@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import re
 import struct
 import threading
 from collections.abc import Callable
@@ -10,7 +11,7 @@ from time import monotonic
 from ._call import Call
 from ._effects import Op, Waiters
 
-# Unfinished writes with a session key. Further ones wait, which bounds the results that nodes keep for the client.
+# Unfinished writes in a session. Further ones wait, which bounds the results that nodes keep for the client.
 MAX_UNFINISHED = 4096
 # The same for batches, which have a result for each of up to 256 keys.
 MAX_BATCHES = 32
@@ -19,7 +20,10 @@ MAX_BATCHES = 32
 LEGACY_WINDOW = 128
 # Nodes keep all results above the floor. Once a slow write holds back this many, later ones use another session.
 MAX_LAG = 16384
+# If this many spare sessions are in use, further writes wait.
+MAX_SPARES = 256
 MAX_SEQUENCE = 0xFFFF0000
+_CONCERN = re.compile(r"&(?:w|sync)=\w+")
 _pack = struct.Struct(">II").pack
 
 
@@ -61,77 +65,101 @@ class BatchLine:
 
 
 class Session:
-    """Only `begin` takes the lock: the child of a fork may end writes of its parent's threads."""
+    """Writes whose results one floor acknowledges."""
+
+    def __init__(self) -> None:
+        # The deadlines of the unfinished writes, by sequence number.
+        self.unfinished: dict[int, float] = {}
+        # Of a spare session, the scope of all its unfinished writes.
+        self.scope = ""
+        self.restart()
+
+    def restart(self) -> None:
+        # A write that has passed its deadline may still end, and must not remove a new one with the same number.
+        self.unfinished = {}
+        self.prefix = "Idempotency-Key: kvd~" + os.urandom(6).hex()
+        self.floor = self.next = 1
+
+    def advance(self) -> bool:
+        """Raises the floor to the oldest unfinished write. Returns whether the session takes more writes."""
+        unfinished = self.unfinished
+        if not unfinished:
+            if self.next > MAX_SEQUENCE:
+                self.restart()
+            self.floor = self.next
+            return True
+        floor, now = self.floor, monotonic()
+        # A write is not retried after its deadline. That also removes one that a KeyboardInterrupt has left behind.
+        while floor < self.next and unfinished.get(floor, 0) < now:
+            unfinished.pop(floor, None)
+            floor += 1
+        self.floor = floor
+        return self.next - floor <= MAX_LAG and self.next <= MAX_SEQUENCE
+
+
+# The unfinished writes of a session, and the sequence number of one of them.
+Reservation = tuple[dict[int, float], int]
+
+
+class Sessions:
+    """All writes share one session, unless a hanging write blocks it. Each scope then uses a spare session of its own,
+    so that further hanging writes do not hold back the results of the others. A scope is a map or log with a concern.
+
+    Only `begin` takes the lock: the child of a fork may end writes of its parent's threads.
+    """
 
     def __init__(self) -> None:
         self.waiters = Waiters()
         self.batches = BatchLine()
         self._lock = threading.RLock()
-        # The deadlines of the unfinished writes, by sequence number.
-        self._unfinished: dict[int, float] = {}
-        self._next = 1
         self._ordinary_prefix = os.urandom(12).hex()
         self._ordinary_numbers = itertools.count()
-        # The name and base of each session that was left, and the sequence numbers that it may not have finished.
-        self._left: list[tuple[str, int, range]] = []
-        self._restart()
-
-    def _restart(self) -> None:
-        """Starts a new session. Unfinished writes keep their keys, and nothing acknowledges them."""
-        self._prefix = "Idempotency-Key: kvd~" + os.urandom(6).hex()
-        self._base, self._floor = self._next - 1, self._next
-
-    def _switch(self, now: float) -> None:
-        """Leaves the session to its unfinished writes. Resuming an earlier one acknowledges the results of that."""
-        unfinished = [sequence for sequence, deadline in self._unfinished.copy().items() if deadline >= now]
-        current = self._prefix, self._base, range(self._floor, self._next)
-        for index, (prefix, base, numbers) in enumerate(self._left):
-            if not any(sequence in numbers for sequence in unfinished):
-                del self._left[index]
-                self._prefix, self._base, self._floor = prefix, base, self._next
-                break
-        else:
-            self._restart()
-        self._left.append(current)
+        self._shared = Session()
+        self._spares: list[Session] = []
 
     def ordinary_key(self) -> str:
         """Returns the header for a write that may wait for long, or be applied after its response."""
         return f"Idempotency-Key: {self._ordinary_prefix}{next(self._ordinary_numbers)}\r\n"
 
-    def begin(self, call: Call, writes: int, is_legacy: bool) -> int:
-        """Adds the key to the call. Returns a sequence number for `end`, or 0 if the write has to wait.
+    def begin(self, call: Call, name: str, writes: int, is_legacy: bool) -> Reservation | None:
+        """Adds the key to a call on the map or log `name`. Returns None if the write has to wait.
 
         It takes a number for each of its `writes` keys. `is_legacy` is whether `LEGACY_WINDOW` applies.
         """
         with self._lock:
-            unfinished = self._unfinished
-            if not unfinished:
-                self._floor = self._next
-            elif (is_legacy or self._floor not in unfinished or self._next - self._floor > LEGACY_WINDOW) \
-                    and not self._has_capacity(writes, is_legacy):
-                return 0
-            if self._next - self._base > MAX_SEQUENCE:
-                self._restart()
-            sequence = self._next
+            session = self._shared
+            # Among concurrent writes, the floor rarely moves and no limit is near.
+            if is_legacy or session.floor not in session.unfinished or session.next - session.floor > LEGACY_WINDOW:
+                if not (available := self._available(call, name, writes, is_legacy)):
+                    return None
+                session = available
+            unfinished, sequence = session.unfinished, session.next
+            session.next = sequence + writes
             unfinished[sequence] = call.deadline
-            self._next = sequence + writes
-            call.headers += f"{self._prefix}{_pack(sequence - self._base, self._floor - self._base).hex()}\r\n"
-            return sequence
+            call.headers += f"{session.prefix}{_pack(sequence, session.floor).hex()}\r\n"
+            return unfinished, sequence
 
-    def end(self, sequence: int) -> None:
-        self._unfinished.pop(sequence, None)
+    def end(self, reservation: Reservation) -> None:
+        unfinished, sequence = reservation
+        unfinished.pop(sequence, None)
         if self.waiters:
             self.waiters.wake_one()
 
-    def _has_capacity(self, writes: int, is_legacy: bool) -> bool:
-        unfinished, floor, now = self._unfinished, self._floor, monotonic()
-        # A write is not retried after its deadline. That also removes one that a KeyboardInterrupt has left behind.
-        while floor < self._next and unfinished.get(floor, 0) < now:
-            unfinished.pop(floor, None)
-            floor += 1
-        self._floor = floor
-        if is_legacy:
-            return floor == self._next or self._next + writes - floor <= LEGACY_WINDOW
-        if self._next - floor > MAX_LAG:
-            self._switch(now)
-        return len(unfinished) < MAX_UNFINISHED
+    def _available(self, call: Call, name: str, writes: int, is_legacy: bool) -> Session | None:
+        session = self._shared if self._shared.advance() else self._spare(call, name)
+        if not session or not session.unfinished:
+            return session
+        if is_legacy and session.next + writes - session.floor > LEGACY_WINDOW:
+            return None
+        return session if len(session.unfinished) < MAX_UNFINISHED else None
+
+    def _spare(self, call: Call, name: str) -> Session | None:
+        scope = name + "".join(_CONCERN.findall(call.query))
+        own = (each for each in self._spares if each.scope == scope and each.advance())
+        idle = (each for each in self._spares if each.advance() and not each.unfinished)
+        spare = next(itertools.chain(own, idle), None)
+        if spare is None and len(self._spares) < MAX_SPARES:
+            self._spares.append(spare := Session())
+        if spare:
+            spare.scope = scope
+        return spare
