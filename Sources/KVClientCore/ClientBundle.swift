@@ -130,7 +130,7 @@ extension ClientCore {
     var count = 0
     bundle.unsent = []
     if operations.first.needsSessionKey, bundle.reservation == nil {
-      bundle.reservation = sessions.reserve(operations.count)
+      bundle.reservation = sessions.reserve(operations.count, for: operations.first)
     }
     for range in ranges {
       var place = range.lowerBound

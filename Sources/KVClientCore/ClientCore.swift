@@ -456,7 +456,7 @@ package struct ClientCore: ~Copyable {
       links[place].connection.add(operation.withWorkerTimeout(UInt32(job.timeoutEnd - now)), tag, in: partition)
     } else {
       if operation.needsSessionKey, job.key == nil {
-        job.reservation = sessions.reserve(1)
+        job.reservation = sessions.reserve(1, for: operation)
         job.key = job.reservation?.key
       }
       links[place].connection.add(operation, tag, in: partition, key: job.key)

@@ -44,10 +44,24 @@ struct SessionKey: Sendable {
   }
 }
 
+extension ClientOperation {
+  /// A hash of its map or log and its concern. Writes that have these in common are usually slow together.
+  fileprivate var sessionScope: UInt64 {
+    bytes.withUnsafeBytes { (buffer: UnsafeRawBufferPointer) -> UInt64 in
+      let view: OperationView = OperationView(buffer.baseAddress!)
+      let name: UnsafeRawBufferPointer = view.operation.concernsLog ? view.record.key : view.record.map
+      let concern: FrameConcern = view.concern ?? FrameConcern()
+      let seed: UInt64 = UInt64(concern.write.rawValue) << 8 | UInt64(concern.sync.rawValue)
+      return xxh3(name.baseAddress, count: name.count, seed: seed)
+    }
+  }
+}
+
 /// Numbers a client's writes, and tracks which of them it may still retry.
 ///
-/// One slow write holds back its session's floor, so nodes would keep the results of all later writes. Those therefore
-/// move to another session. A session is reused once it is idle, which frees the results that it has left behind.
+/// One slow write holds back its session's floor, so nodes would keep the results of all later writes. All writes share
+/// the first session until it is blocked in that way. Each scope then uses a spare session of its own, so that further
+/// slow writes do not hold back the results of the others. Reusing an idle session frees its remaining results.
 struct WriteSessions: Sendable {
   /// The sequence numbers of one write, or of a bundle.
   struct Reservation: Sendable {
@@ -66,6 +80,8 @@ struct WriteSessions: Sendable {
     var oldest: Int = 0
     var removed: Int = 0
     var inFlight: Int = 0
+    /// Of a spare session, the scope of its writes in flight.
+    var scope: UInt64 = 0
 
     var floor: UInt64 { inFlight == 0 ? next : reservations[oldest].sequence }
     /// Whether too many finished writes are above the floor.
@@ -74,19 +90,19 @@ struct WriteSessions: Sendable {
 
   /// Results that a slow write may keep from being freed: about 1 MB on each replica.
   private static var maximumRetained: Int { 8192 }
-  /// If all are blocked, writes stay in the current session.
-  private static var maximumSessions: Int { 8 }
+  /// If all are in use, further writes join the first session.
+  private static var maximumSessions: Int { 256 }
 
   private let client: UniqueID
   private var sessions: [Session] = [Session()]
-  private var current: Int = 0
 
   /// - Parameter client: a random id, from which the names of the sessions are derived.
   init(client: UniqueID) { self.client = client }
 
   /// Reserves consecutive sequence numbers. The floor stays below them until they are released.
-  mutating func reserve(_ count: Int) -> Reservation {
-    if sessions[current].isBlocked { leaveCurrentSession() }
+  mutating func reserve(_ count: Int, for operation: borrowing ClientOperation) -> Reservation {
+    var current: Int = 0
+    if sessions[0].isBlocked { current = spare(for: operation.sessionScope) }
     let name: (UInt64, UInt32) = (client.high, UInt32(truncatingIfNeeded: client.low) &+ UInt32(current))
     let key: SessionKey = SessionKey(name: name, sequence: sessions[current].next, floor: sessions[current].floor)
     let number: Int = sessions[current].removed + sessions[current].reservations.count
@@ -96,13 +112,14 @@ struct WriteSessions: Sendable {
     return Reservation(key: key, session: current, number: number)
   }
 
-  private mutating func leaveCurrentSession() {
-    if let idle: Int = sessions.firstIndex(where: { $0.inFlight == 0 }) {
-      current = idle
-    } else if sessions.count < Self.maximumSessions {
-      current = sessions.count
-      sessions.append(Session())
-    }
+  /// Returns the index of the session for a scope, while the first session is blocked.
+  private mutating func spare(for scope: UInt64) -> Int {
+    if let own: Int = sessions.firstIndex(where: { $0.scope == scope && !$0.isBlocked }) { return own }
+    let index: Int = sessions.firstIndex(where: { $0.inFlight == 0 }) ?? sessions.count
+    guard index < Self.maximumSessions else { return 0 }
+    if index == sessions.count { sessions.append(Session()) }
+    sessions[index].scope = scope
+    return index
   }
 
   /// Ends a reservation whose writes will never be sent again.
