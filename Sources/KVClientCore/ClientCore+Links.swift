@@ -60,7 +60,7 @@ extension ClientCore {
     }
     if before >= ClientConnection.batchBytes, left < before { links[link].didUpload = true }
     links[link].isFull = left > 0
-    return !hadRoom && links[link].hasRoom && !waiting.isEmpty
+    return !hadRoom && links[link].hasRoom && !(waiting.isEmpty && deferred.isEmpty)
   }
 
   /// Samples the send queues that are due. `queued` returns the bytes that a connection's peer has not acknowledged.

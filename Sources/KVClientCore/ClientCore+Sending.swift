@@ -4,7 +4,9 @@ internal import Wire
 extension ClientCore {
   /// Gives operations to connections, as many as these have room for.
   mutating func fill(_ now: UInt64) {
-    guard !waiting.isEmpty, firstOpen != nil else { return }
+    guard firstOpen != nil else { return }
+    if !deferred.isEmpty { sendDeferred(now) }
+    guard !waiting.isEmpty else { return }
     var left: [ClientConnection.Tag] = []
     var (count, overtaken) = (0, 0)
     while count < waiting.count, overtaken < Self.maximumOvertaken {
@@ -13,11 +15,24 @@ extension ClientCore {
       if let bundle = bundles[tag] {
         overtaken += give(bundle, now, &left)
       } else if !give(tag, now) {
-        left.append(tag)
-        overtaken += 1
+        if jobs[tag]?.operation?.isWaitingWrite == true {
+          deferred.append(tag)
+        } else {
+          left.append(tag)
+          overtaken += 1
+        }
       }
     }
     waiting.replaceSubrange(..<count, with: left)
+  }
+
+  private mutating func sendDeferred(_ now: UInt64) {
+    var count: Int = 0
+    for tag in deferred {
+      guard give(tag, now) else { break }
+      count += 1
+    }
+    deferred.removeFirst(count)
   }
 
   /// Gives a job to a connection, or finishes it if that is of no use. Returns false if it has to wait.
@@ -53,6 +68,7 @@ extension ClientCore {
       place = link(speaking: operation.version) ?? place
     }
     guard links[place].hasRoom else { return false }
+    if operation.isWaitingWrite, !links[place].takesWaitingWrite { return false }
     guard operation.count - operation.valueStart <= links[place].connection.valueLimit else {
       // The node would end the connection.
       refuse(tag, 413, "The value exceeds the node's size limit.")

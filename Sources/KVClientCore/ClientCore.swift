@@ -59,6 +59,9 @@ package struct ClientCore: ~Copyable {
 
   /// Operations that wait for an answer on one connection. More of them wait here, where they can still go elsewhere.
   static var maximumPending: Int { 4096 }
+  /// With this many long polls and waiting writes, a connection takes no more of the latter. The remaining capacity is
+  /// for what they wait for, such as a worker's result.
+  static var maximumWaitingWrites: Int { 3072 }
   /// Bytes that wait to be sent on one connection, before more operations are added.
   static var maximumUnsent: Int { 256 << 10 }
   /// Operations that others overtake, since they wait for one connection and the others for another.
@@ -99,6 +102,8 @@ package struct ClientCore: ~Copyable {
   var recent: ClientBundle?
   /// Jobs and bundles that are yet to be sent.
   var waiting: [ClientConnection.Tag] = []
+  /// Waiting writes for which no connection had capacity. In `waiting` they would block the operations behind them.
+  var deferred: [ClientConnection.Tag] = []
   private var delayed: [ClientConnection.Tag] = []
   /// No deadline or delay ends before these.
   var firstDeadline = UInt64.max
@@ -214,7 +219,7 @@ package struct ClientCore: ~Copyable {
 
   /// The same as `giveUp` for jobs that may be on their way.
   private mutating func giveUp(_ tags: [ClientConnection.Tag], _ reason: String) {
-    let unsent = Set(waiting)
+    let unsent = Set(waiting + deferred)
     for tag in tags {
       guard let job = jobs[tag] else { continue }
       let isUnsent = job.notBefore > 0 || unsent.contains(tag) || waitsInBundle(tag)
@@ -362,6 +367,15 @@ package struct ClientCore: ~Copyable {
       if deadline <= now { late.append(tag) } else { firstDeadline = min(firstDeadline, deadline) }
     }
     if !late.isEmpty { giveUp(late, "No reply arrived in time.") }
+    // Without a connection, nothing else removes the calls that have ended.
+    waiting = unfinished(waiting)
+    deferred = unfinished(deferred)
+  }
+
+  private func unfinished(_ tags: [ClientConnection.Tag]) -> [ClientConnection.Tag] {
+    var result: [ClientConnection.Tag] = []
+    for tag in tags where jobs[tag] != nil || bundles[tag] != nil { result.append(tag) }
+    return result
   }
 
   private mutating func resume(_ now: UInt64) {

@@ -37,6 +37,9 @@ struct ClientLink: Sendable {
   /// Whether it is open, and its node is not known to be cut off.
   var isUsable: Bool { connection.isOpen && !health.isCutOff }
 
+  /// Whether it is below its limit for waiting writes.
+  var takesWaitingWrite: Bool { connection.pending - connection.urgent < ClientCore.maximumWaitingWrites }
+
   /// Whether it takes another operation.
   var hasRoom: Bool {
     connection.pending < ClientCore.maximumPending && connection.unsent < ClientCore.maximumUnsent

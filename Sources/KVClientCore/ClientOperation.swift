@@ -255,6 +255,9 @@ package struct ClientOperation: Sendable {
     return copy
   }
 
+  /// Whether it waits at the node for a worker, a lock or a message.
+  var isWaitingWrite: Bool { isPatient && isWrite }
+
   /// Milliseconds that a put waits for its key to be absent, or a take for a message; nil for other operations.
   package var writeWait: UInt64? {
     guard isPatient, isWrite else { return nil }
