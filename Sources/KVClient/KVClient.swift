@@ -26,6 +26,8 @@ public final class KVClient: Sendable {
   /// Bytes of the operations that no task waits for, and their limit. Each counts as a kibibyte at least.
   private let unawaited = Atomic<Int>(0)
   private static var maximumUnawaited: Int { 4 << 20 }
+  /// Writes that wait at nodes for a lock or a job, including those of cancelled callers.
+  let waitingWrites = Atomic<Int>(0)
 
   /// Connects to a cluster of which some nodes are known. These tell of the others, so the client needs none of them
   /// later.

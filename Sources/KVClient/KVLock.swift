@@ -41,7 +41,7 @@ extension KVMap {
 
 /// A lock that is granted first come, first served, and renewed in the background. It is not reentrant.
 ///
-/// With nodes before 0.5.0, waiters poll and have no order.
+/// With nodes before 0.5.0, waiters poll and have no order. So do those beyond 2,048 in one client.
 public struct KVLock: Sendable {
   /// The lock was lost while its holder was working.
   public struct Lost: Error, Hashable {
@@ -96,14 +96,17 @@ public struct KVLock: Sendable {
     var polls: Bool = false
     while true {
       let remaining: Duration = min(wait - start.duration(to: .now), Self.maximumWait)
+      let waitsAtNode: Bool = !polls && map.client.canWaitAtNode
       do {
-        if let lease: KVLease = try await attempt(wait: polls ? nil : remaining) { return lease }
-      } catch KVError.refused(let status, _) where !polls && (status == 400 || status == 503) {
+        if let lease: KVLease = try await attempt(wait: waitsAtNode ? remaining : nil) { return lease }
+      } catch KVError.refused(let status, _) where waitsAtNode && (status == 400 || status == 503) {
         polls = true
         continue
       } catch let error as KVError where error.isLostClaim {}
       guard start.duration(to: .now) < wait else { return nil }
-      if polls { try await Task.sleep(for: min(remaining, .milliseconds(Int.random(in: 25...100)))) }
+      // Callers beyond the limit are many, so they poll less often.
+      let pause: ClosedRange<Int> = polls ? 25...100 : 250...1000
+      if !waitsAtNode { try await Task.sleep(for: min(remaining, .milliseconds(Int.random(in: pause)))) }
     }
   }
 

@@ -3,6 +3,7 @@
 import pytest
 
 from drivers import Driver, running
+from node import until
 
 pytestmark = pytest.mark.parametrize("library", ["node", "swift"])
 WAITERS = 5000
@@ -14,3 +15,16 @@ def test_requests_for_a_worker_do_not_block_that_worker(library):
         kv.send(map="m", key="first", type="add", value="1")
         requests = [kv.start("send", map="m", key=str(n % 4), type="add", value="1") for n in range(2 * WAITERS)]
         assert max(int(request.next()) for request in requests) == 2 * WAITERS // 4
+
+
+def test_the_waiters_of_a_lock_do_not_block_its_holder(library):
+    with running(memory="256MiB") as node, Driver(library, [node]) as kv:
+        kv.lock(map="m", key="door", ttl=100_000)
+        waiters = [kv.start("lock", map="m", key="door", ttl=100_000) for _ in range(WAITERS)]
+        # The driver starts its requests concurrently, so the first of these calls may overtake waiters.
+        for count in range(1, 50):
+            assert kv.increment(map="m", key="n", by="1") == str(count)
+        kv.lock(map="m", key="other", ttl=100_000)
+        kv.unlock(map="m", key="door")
+        until(lambda: any(waiter.has_line for waiter in waiters), "a waiter gets the lock", 30)
+        kv.kill()
