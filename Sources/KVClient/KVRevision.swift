@@ -16,6 +16,15 @@ public struct KVRevision: Hashable, Sendable {
   }
 }
 
+extension KVRevision: Comparable {
+  /// Of two revisions of one key, the earlier one is lower. The order says nothing about different keys.
+  public static func < (a: KVRevision, b: KVRevision) -> Bool {
+    if a.revision.epoch != b.revision.epoch { return a.revision.epoch < b.revision.epoch }
+    if a.revision.offset != b.revision.offset { return a.revision.offset < b.revision.offset }
+    return a.revision.partition < b.revision.partition
+  }
+}
+
 extension KVRevision: CustomStringConvertible {
   /// Partition, epoch and offset in decimal, as in `17-1-42`.
   public var description: String {

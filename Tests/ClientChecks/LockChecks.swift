@@ -42,7 +42,10 @@ extension Checks {
     waiter.cancel()
     await expectError(matching: { $0 is CancellationError }, { try await waiter.value })
     try await lease.release()
-    expect(try await lock.acquire(wait: .seconds(20))?.release() == true)
+    let next: KVLease? = try await lock.acquire(wait: .seconds(20))
+    expect(try await next?.release() == true)
+    expect(lease.revision < next!.revision)
+    expect(KVRevision("1-9-10")! < KVRevision("1-10-9")!)
   }
 
   private static func failingRenewals() async throws {
