@@ -6,8 +6,8 @@ import { setImmediate, setTimeout } from "./timers";
 const MIN_IN_FLIGHT = 8;
 /** This many operations are sent without waiting for more. */
 const MAX_QUEUED = 64;
-/** Milliseconds for which operations may wait for others. */
-const MAX_DELAY = 1;
+/** Milliseconds for which operations may wait for others. Timers round down, so one of 1 ms may expire at once. */
+const MAX_DELAY = 2;
 
 export interface Paced {
   /** The numbers of ordinary operations that have no reply yet, and of new ones. */
@@ -18,13 +18,12 @@ export interface Paced {
 
 /**
  * Lets the calls of one turn of the event loop share their frames. Replies come from several nodes at different times,
- * which would split concurrent callers into ever smaller groups. So a few new operations wait for many in flight.
+ * which would split concurrent callers into ever smaller groups. So new operations wait for those in flight.
  */
 export class Pacer {
   isScheduled = false;
-  /** Whether operations wait for replies, and whether the timer that limits this is running. */
+  /** Whether operations wait for replies. */
   isDelaying = false;
-  private isTimerSet = false;
   private timer: NodeJS.Timeout | undefined;
   /** Operations that were in flight when the timer last expired. They may take long, so nothing waits for them. */
   private slow = 0;
@@ -41,16 +40,13 @@ export class Pacer {
     this.isScheduled = false;
     const { inFlight, queued } = this.client;
     this.slow = Math.min(this.slow, inFlight);
-    const recent = inFlight - this.slow;
-    this.isDelaying = recent >= MIN_IN_FLIGHT && queued > 0 && queued < Math.min(2 * recent, MAX_QUEUED);
-    if (!this.isDelaying) return this.client.flush();
-    if (this.isTimerSet) return;
-    this.isTimerSet = true;
-    this.timer = this.timer?.refresh() ?? setTimeout(this.onTimer, MAX_DELAY).unref();
+    const wasDelaying = this.isDelaying;
+    this.isDelaying = inFlight - this.slow >= MIN_IN_FLIGHT && queued > 0 && queued < MAX_QUEUED;
+    if (!this.isDelaying) this.client.flush();
+    else if (!wasDelaying) this.timer = this.timer?.refresh() ?? setTimeout(this.onTimer, MAX_DELAY).unref();
   };
 
   private readonly onTimer = (): void => {
-    this.isTimerSet = false;
     if (!this.isDelaying) return;
     this.isDelaying = false;
     this.slow = this.client.inFlight;
