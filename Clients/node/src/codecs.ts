@@ -1,7 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { DecodeError } from "./errors";
 import { checkText } from "./operation";
-import { allocate } from "./slab";
 
 /** Converts values to what is stored, and back. */
 export interface Codec<T> {
@@ -28,10 +27,7 @@ export interface Bytes extends Codec<Uint8Array> {
 export const bytes: Bytes = {
   encode(value) {
     if (!ArrayBuffer.isView(value)) throw new TypeError(`Expected a Buffer or Uint8Array, but got ${typeof value}.`);
-    const source = value instanceof Uint8Array ? value : bytesOfView(value);
-    const copy = allocate(source.length);
-    copy.set(source);
-    return copy;
+    return Buffer.from(value instanceof Uint8Array ? value : bytesOfView(value));
   },
   decode: (data) => data,
 };

@@ -228,6 +228,7 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
     if (reply.isCutOff && !operation.isWrite && this.hasAlternative(connection, operation)) {
       return this.retryLater(operation);
     }
+    operation.slab?.release();
     let value: unknown;
     try {
       value = call.decode(reply, operation);

@@ -1,7 +1,7 @@
 import { append } from "./append";
 import { BatchResult, BatchStep, executeBatch, incrementOperation, sumOf } from "./batch";
 import type { Decoder, Results } from "./calls";
-import { Codec, decode, decodeText, json, text } from "./codecs";
+import { bytes, Codec, decode, decodeText, json, text } from "./codecs";
 import { ComputeOptions, getOrCompute, LOCK_SUFFIX } from "./compute";
 import { deleteKeys } from "./deletion";
 import type { Dispatcher } from "./dispatcher";
@@ -145,7 +145,7 @@ export class KVMap<T, Input = never> {
     const operations: Operation[] = [];
     for (const pair of pairs) {
       if (!Array.isArray(pair)) throw new TypeError("The entries must be an object, or [key, value] pairs.");
-      operations.push(this.operation(Code.put, pair[0]).withValue(this.codec, pair[1] as T).withOptions(options));
+      operations.push(this.plainPut(pair[0], pair[1]).withOptions(options));
       this.dispatcher.misses.noteWrite(this.id, pair[0]);
     }
     complete(operations, await this.dispatcher.callAll(operations, ignore, options));
@@ -338,7 +338,13 @@ export class KVMap<T, Input = never> {
   }
 
   private put(key: string, value: T | Input, options: SetOptions | undefined): Operation {
-    return this.write(this.operation(Code.put, key).withValue(this.codec, value as T), options);
+    return this.write(this.plainPut(key, value), options);
+  }
+
+  private plainPut(key: string, value: T | Input): Operation {
+    const operation = this.operation(Code.put, key);
+    const isBytes = (this.codec as Codec<unknown>) === bytes && value instanceof Uint8Array;
+    return isBytes ? operation.withCopy(value) : operation.withValue(this.codec, value as T);
   }
 
   private readOne<Result>(key: string, decoder: Decoder<Result>, options: GetOptions | undefined): Promise<Result> {

@@ -5,6 +5,7 @@ import type { Call } from "./calls";
 import type { Codec } from "./codecs";
 import { Protection, Session } from "./idempotency";
 import type { IncrementOptions, ReadOptions } from "./options";
+import { Slab } from "./slab";
 import { EMPTY, Writer } from "./writer";
 
 export const enum Code {
@@ -64,6 +65,8 @@ export interface Conditions {
 /** One operation, with the state of its attempts. */
 export class Operation {
   value: string | Uint8Array | undefined = undefined;
+  /** Holds the value, if that is a copy from `withCopy`. */
+  slab: Slab | undefined = undefined;
   /** As in a record: empty, a code, or 255 and a text. */
   contentType: Uint8Array = EMPTY;
   ttl = 0;
@@ -151,6 +154,12 @@ export class Operation {
     }
     this.contentType = encodeContentType(codec.contentType);
     return this;
+  }
+
+  /** The copy is only valid until the operation has succeeded. */
+  withCopy(value: Uint8Array): this {
+    this.slab = Slab.withSpace(value.length);
+    return this.withBytes(this.slab?.copy(value) ?? Buffer.from(value));
   }
 
   withBytes(value: Uint8Array): this {

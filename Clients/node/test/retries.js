@@ -107,3 +107,17 @@ test("metrics count calls, retries and connections", async (t) => {
     ["ping", "done", true], ["set", "done", true], ["increment", "refused", true],
   ]);
 });
+
+test("a retry sends its own bytes, although later writes have reused memory", async (t) => {
+  const link = await proxy(t);
+  const map = await newMap(t, kvd.bytes, link.options);
+  const [direct, value] = [(await client(t)).map(map.name, kvd.bytes), Buffer.alloc(1000, "a")];
+  link.isRefusing = true;
+  link.disconnect();
+  const delayed = map.set("delayed", value, { timeout: 60000 });
+  for (let round = 0; round < 3; round++) await times(200, (index) => direct.set(`${index}`, value.fill(index)));
+  link.isRefusing = false;
+  await delayed;
+  assert.deepEqual(await map.get("delayed"), Buffer.alloc(1000, "a"));
+  await times(200, async (index) => assert.deepEqual(await direct.get(`${index}`), Buffer.alloc(1000, index)));
+});
