@@ -1,6 +1,7 @@
 import { performance } from "node:perf_hooks";
 import { TICK } from "./connection";
 import { ErrorCode, UnavailableError, withCallerStack } from "./errors";
+import { Linked, List } from "./list";
 import { CallEvent, nameOf, Outcome } from "./metrics";
 import { Code, Operation, Traffic } from "./operation";
 import type { CallOptions } from "./options";
@@ -27,7 +28,7 @@ export interface Results<T> {
 }
 
 /** The operations of one call, and its caller. */
-export interface Call {
+export interface Call extends Linked<Call> {
   readonly operations: Operation[];
   readonly decode: Decoder<unknown>;
   readonly resolve: (value: any) => void;
@@ -54,7 +55,7 @@ export interface CallListener {
 
 /** The pending calls, with their deadlines and signals. */
 export class Calls {
-  readonly pending = new Set<Call>();
+  readonly pending = new List<Call>();
   foreground = 0;
   readonly outcomes: Record<Outcome, number> = { done: 0, refused: 0, unavailable: 0, unknown: 0, cancelled: 0 };
   onCall: ((event: CallEvent) => void) | undefined;

@@ -151,6 +151,7 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
     const remaining = operations.length;
     const call: Call = {
       operations, decode, resolve, reject, options, signal, start, deadline, results, remaining, reason: undefined,
+      previous: undefined, next: undefined,
     };
     this.calls.add(call);
     // The operations of a call are all of one kind.
