@@ -44,6 +44,8 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
   readonly calls: Calls = new Calls(this);
   readonly pool: Pool;
   readonly misses = new Misses();
+  /** The calls that wait for a lock at a node. */
+  lockWaiters = 0;
   isClosed = false;
 
   private readonly isIdempotent: boolean;

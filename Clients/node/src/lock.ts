@@ -1,6 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { performance } from "node:perf_hooks";
-import { leaseTime } from "./clock";
+import { jitter, leaseTime } from "./clock";
 import { QUEUE_VERSION } from "./connection";
 import { checkTimeout } from "./dispatcher";
 import { ConditionFailedError, falseIfConflict, KVError, RefusedError, UnknownOutcomeError } from "./errors";
@@ -10,7 +10,7 @@ import {
   CALL_OPTIONS, checkInteger, checkOptions, checkText, Code, encodeRange, Operation, parseRevision,
 } from "./operation";
 import type { CallOptions, Revision } from "./options";
-import { endOfWait, found } from "./polling";
+import { endOfWait, found, pause } from "./polling";
 import type { Reply } from "./reply";
 import { clearTimeout, setTimeout } from "./timers";
 
@@ -27,6 +27,8 @@ export interface LockOptions extends CallOptions {
 const RECHECK = 1000;
 /** Milliseconds that one request waits. The next one joins the end of the line. */
 const MAX_WAIT = 300_000;
+/** Further callers poll. Otherwise the waiters of one lock could keep its holder from taking another. */
+const MAX_WAITERS = 2048;
 /** Milliseconds between two looks at the clock. Timers do not count the time for which a machine is suspended. */
 const CLOCK_CHECK = 500;
 
@@ -157,6 +159,7 @@ async function waitInLine(
   if ((map.dispatcher.pool.home?.version ?? QUEUE_VERSION) < QUEUE_VERSION) return undefined;
   const wait = Math.max(0, Math.min(deadline - performance.now(), MAX_WAIT));
   const makeWaiting = (): Operation => make().with({ waitsUntil: performance.now() + wait });
+  map.dispatcher.lockWaiters++;
   try {
     return await create(map, key, makeWaiting, { signal, timeout: wait + checkTimeout(timeout) });
   } catch (error) {
@@ -167,6 +170,8 @@ async function waitInLine(
     const cause = error instanceof UnknownOutcomeError ? error.cause : error;
     if (cause instanceof RefusedError && cause.status === 400) return undefined;
     throw error;
+  } finally {
+    map.dispatcher.lockWaiters--;
   }
 }
 
@@ -192,12 +197,13 @@ export async function acquire(map: KVMap<string>, key: string, options: LockOpti
   const value = JSON.stringify(checkText(holder, "holder"));
   for (;;) {
     let since = leaseTime();
+    const mayWait = wait > 0 && map.dispatcher.lockWaiters < MAX_WAITERS;
     // A cancelled wait is settled with its key.
-    const sequence = wait > 0 ? nextSequence() : 0;
+    const sequence = mayWait ? nextSequence() : 0;
     const make = (): Operation =>
       new Operation(Code.put, map.id, key).withValue(map.codec, value).withOptions({ if: "absent", ttl })
         .withSequence(sequence);
-    const waited = wait > 0 ? await waitInLine(map, key, make, deadline, { signal, timeout }) : undefined;
+    const waited = mayWait ? await waitInLine(map, key, make, deadline, { signal, timeout }) : undefined;
     const revision = waited ?? (await create(map, key, make, { signal, timeout }));
     if (revision) {
       if (leaseTime() - since < ttl / 2) return new Lock(map, key, revision, ttl, since);
@@ -213,7 +219,8 @@ export async function acquire(map: KVMap<string>, key: string, options: LockOpti
     }
     const remaining = Math.ceil(deadline - performance.now());
     if (remaining <= 0) throw new ConditionFailedError(`The lock ${JSON.stringify(key)} is held by another client.`);
-    if (waited !== undefined) continue;
+    if (!mayWait) await pause(Math.min(remaining, jitter(RECHECK)), { signal });
+    if (!mayWait || waited !== undefined) continue;
     // This long poll returns as soon as the key does not exist.
     const conditions = { ifNoneMatch: "*", range: encodeRange(0, 0), wait: Math.min(remaining, RECHECK) };
     const read = (): Operation => new Operation(Code.get, map.id, key).with(conditions);
