@@ -59,6 +59,9 @@ package struct ClientCore: ~Copyable {
 
   /// Operations that wait for an answer on one connection. More of them wait here, where they can still go elsewhere.
   static var maximumPending: Int { 4096 }
+  /// With this many long polls and waiting writes, a connection takes no more of the latter. The remaining capacity is
+  /// for what they wait for, such as a worker's result.
+  static var maximumWaitingWrites: Int { 3072 }
   /// Bytes that wait to be sent on one connection, before more operations are added.
   static var maximumUnsent: Int { 256 << 10 }
   /// Operations that others overtake, since they wait for one connection and the others for another.
@@ -91,7 +94,7 @@ package struct ClientCore: ~Copyable {
   private(set) var maps = ClientMaps()
   var writes = ClientWrites()
   /// By partition, the connection that had the last operation on it.
-  private var lastLink = [Int](repeating: 0, count: partitionCount)
+  var lastLink = [Int](repeating: 0, count: partitionCount)
 
   var jobs = TagTable<Job>()
   var bundles = TagTable<ClientBundle>()
@@ -99,6 +102,8 @@ package struct ClientCore: ~Copyable {
   var recent: ClientBundle?
   /// Jobs and bundles that are yet to be sent.
   var waiting: [ClientConnection.Tag] = []
+  /// Waiting writes for which no connection had capacity. In `waiting` they would block the operations behind them.
+  var deferred: [ClientConnection.Tag] = []
   private var delayed: [ClientConnection.Tag] = []
   /// No deadline or delay ends before these.
   var firstDeadline = UInt64.max
@@ -214,7 +219,7 @@ package struct ClientCore: ~Copyable {
 
   /// The same as `giveUp` for jobs that may be on their way.
   private mutating func giveUp(_ tags: [ClientConnection.Tag], _ reason: String) {
-    let unsent = Set(waiting)
+    let unsent = Set(waiting + deferred)
     for tag in tags {
       guard let job = jobs[tag] else { continue }
       let isUnsent = job.notBefore > 0 || unsent.contains(tag) || waitsInBundle(tag)
@@ -362,6 +367,15 @@ package struct ClientCore: ~Copyable {
       if deadline <= now { late.append(tag) } else { firstDeadline = min(firstDeadline, deadline) }
     }
     if !late.isEmpty { giveUp(late, "No reply arrived in time.") }
+    // Without a connection, nothing else removes the calls that have ended.
+    waiting = unfinished(waiting)
+    deferred = unfinished(deferred)
+  }
+
+  private func unfinished(_ tags: [ClientConnection.Tag]) -> [ClientConnection.Tag] {
+    var result: [ClientConnection.Tag] = []
+    for tag in tags where jobs[tag] != nil || bundles[tag] != nil { result.append(tag) }
+    return result
   }
 
   private mutating func resume(_ now: UInt64) {
@@ -381,114 +395,5 @@ package struct ClientCore: ~Copyable {
     }
     delayed = later
     if again.count > 0 { effects.append(.tell(.repeated(count: again.count, reason: again.reason ?? ""))) }
-  }
-
-  // MARK: - Sending
-
-  /// Gives operations to connections, as many as these have room for.
-  private mutating func fill(_ now: UInt64) {
-    guard !waiting.isEmpty, firstOpen != nil else { return }
-    var left: [ClientConnection.Tag] = []
-    var (count, overtaken) = (0, 0)
-    while count < waiting.count, overtaken < Self.maximumOvertaken {
-      let tag = waiting[count]
-      count += 1
-      if let bundle = bundles[tag] {
-        overtaken += give(bundle, now, &left)
-      } else if !give(tag, now) {
-        left.append(tag)
-        overtaken += 1
-      }
-    }
-    waiting.replaceSubrange(..<count, with: left)
-  }
-
-  /// Gives a job to a connection, or finishes it if that is of no use. Returns false if it has to wait.
-  mutating func give(_ tag: ClientConnection.Tag, _ now: UInt64) -> Bool {
-    guard let job = jobs[tag] else { return true }
-    guard let operation = job.operation else {
-      finish(tag, .success(ClientAnswer(status: 200)))
-      return true
-    }
-    guard now < job.timeoutEnd else {
-      giveUp(tag, "The request timed out.")
-      return true
-    }
-    if operation.version > Greeting.currentVersion, link(speaking: operation.version) == nil {
-      let release =
-        [Greeting.ringVersion: "0.2.0", Greeting.settingsVersion: "0.3.0", Greeting.syncVersion: "0.4.0"][
-          operation.version] ?? "0.5.0"
-      let message: String = "This feature requires kvd \(release) or later on all nodes."
-      refuse(tag, 503, ClientErrorCode.upgradeRequired.tagging(message))
-      return true
-    }
-    return give(operation, job, tag, now)
-  }
-
-  /// Gives an operation to the connection where it belongs; false if that has no room, or if an earlier operation on
-  /// the same partition has no answer yet on another one.
-  private mutating func give(
-    _ operation: borrowing ClientOperation, _ job: Job, _ tag: ClientConnection.Tag, _ now: UInt64
-  ) -> Bool {
-    let partition = maps.partition(of: operation)
-    guard var place = link(for: partition, job, now) else { return false }
-    if operation.version > Greeting.currentVersion, links[place].connection.version < operation.version {
-      place = link(speaking: operation.version) ?? place
-    }
-    guard links[place].hasRoom else { return false }
-    guard operation.count - operation.valueStart <= links[place].connection.valueLimit else {
-      // The node would end the connection.
-      refuse(tag, 413, "The value exceeds the node's size limit.")
-      return true
-    }
-    // A reader of changes wants to know of which cluster they are, and that the ring says for certain.
-    if operation.isPatient, links[place].connection.hasRing, ring.page.owners.isEmpty { return false }
-    guard operation.isPatient || keepsOrder(partition, at: place) else { return false }
-    if operation.isContent, job.mayAskForRevision,
-      let minimum = writes.minimum(partition, at: links[place].node, in: ring), !maps.isCache(operation)
-    {
-      job.asksForRevision = true
-      links[place].connection.add(operation.asking(for: minimum), tag, in: partition)
-    } else if let end: UInt64 = job.waitEnd {
-      links[place].connection.add(operation.withWriteWait(end - min(end, now)), tag, in: partition)
-    } else if job.timeoutEnd != .max {
-      // A retry only gets the remaining time, so that no worker's result is applied after the timeout.
-      links[place].connection.add(operation.withWorkerTimeout(UInt32(job.timeoutEnd - now)), tag, in: partition)
-    } else {
-      if operation.needsSessionKey, job.key == nil {
-        job.reservation = sessions.reserve(1)
-        job.key = job.reservation?.key
-      }
-      links[place].connection.add(operation, tag, in: partition, key: job.key)
-    }
-    return true
-  }
-
-  /// Whether the next operation on a partition may go to this connection: all before it have an answer, or are there.
-  mutating func keepsOrder(_ partition: PartitionID, at place: Int) -> Bool {
-    let last = lastLink[Int(partition.rawValue)]
-    guard last != links[place].number else { return true }
-    guard !links.contains(where: { $0.number == last && $0.connection.isBusy(partition) }) else { return false }
-    lastLink[Int(partition.rawValue)] = links[place].number
-    return true
-  }
-
-  /// The connection to a partition's owner; another one if there is none.
-  mutating func link(for partition: PartitionID, _ now: UInt64) -> Int? {
-    guard let owner = ring.owner(of: partition) else { return firstOpen }
-    if let link = ring.links[owner] { return link }
-    if now >= ring.notBefore[owner] { connect(to: owner, now) }
-    return firstOpen
-  }
-
-  /// Any connection with at least this protocol version.
-  private func link(speaking version: UInt16) -> Int? { links.firstIndex { $0.connection.version >= version } }
-
-  /// Like `link(for:_:)`, but another one also if its node has just refused the operation.
-  private mutating func link(for partition: PartitionID, _ job: borrowing Job, _ now: UInt64) -> Int? {
-    guard let first = link(for: partition, now) else { return nil }
-    guard job.refusedBy == links[first].number else { return first }
-    let others = links.indices.filter { $0 != first && links[$0].isUsable }
-    return others.isEmpty ? first : others[job.attempts % others.count]
   }
 }

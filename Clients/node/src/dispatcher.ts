@@ -44,6 +44,8 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
   readonly calls: Calls = new Calls(this);
   readonly pool: Pool;
   readonly misses = new Misses();
+  /** The calls that wait for a lock at a node. */
+  lockWaiters = 0;
   isClosed = false;
 
   private readonly isIdempotent: boolean;
@@ -151,6 +153,7 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
     const remaining = operations.length;
     const call: Call = {
       operations, decode, resolve, reject, options, signal, start, deadline, results, remaining, reason: undefined,
+      previous: undefined, next: undefined,
     };
     this.calls.add(call);
     // The operations of a call are all of one kind.
@@ -228,6 +231,7 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
     if (reply.isCutOff && !operation.isWrite && this.hasAlternative(connection, operation)) {
       return this.retryLater(operation);
     }
+    operation.slab?.release();
     let value: unknown;
     try {
       value = call.decode(reply, operation);
