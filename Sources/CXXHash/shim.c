@@ -8,7 +8,7 @@
 /* Beyond so many bytes XXH3 has vectors to work with. */
 enum { LONG = 240 };
 
-uint64_t kvd_xxh3(const void *bytes, size_t count, uint64_t seed) {
+__attribute__((noinline)) static uint64_t hash_any(const void *bytes, size_t count, uint64_t seed) {
 #if defined(KVD_AVX2)
   if (count > LONG && kvd_has_avx2()) return kvd_xxh3_avx2(bytes, count, seed);
 #endif
@@ -27,9 +27,9 @@ KVD_INLINE uint64_t mix(const uint8_t *bytes, const uint64_t *words, uint64_t se
   return kvd_fold(kvd_read(bytes) ^ (words[0] + seed), kvd_read(bytes + 8) ^ (words[1] - seed));
 }
 
-/* Heads and most values have 17 to 128 bytes: that path is in line, twice. */
+/* Heads, idempotency keys and most values have 17 to 128 bytes: that path is inlined. */
 KVD_INLINE uint64_t hash(const void *start, size_t count, uint64_t seed) {
-  if (count - 17 >= 112) return kvd_xxh3(start, count, seed);
+  if (count - 17 >= 112) return hash_any(start, count, seed);
   const uint8_t *bytes = start, *end = bytes + count;
   uint64_t sum = count * 0x9E3779B185EBCA87u;
   if (count > 32) {
@@ -41,6 +41,8 @@ KVD_INLINE uint64_t hash(const void *start, size_t count, uint64_t seed) {
   }
   return kvd_avalanche(sum + mix(bytes, secret, seed) + mix(end - 16, secret + 2, seed));
 }
+
+uint64_t kvd_xxh3(const void *bytes, size_t count, uint64_t seed) { return hash(bytes, count, seed); }
 
 uint64_t kvd_xxh3_pair(const void *head, size_t head_count, const void *value, size_t value_count) {
   return hash(head, head_count, hash(value, value_count, 0));

@@ -80,7 +80,7 @@ private final class Side {
         var cursor = try SectionCursor(payload)
         while case let sections = replicator.takeSections(&cursor, from: from, &home.shard), !sections.isEmpty {
           for entry in sections {
-            replicator.apply(entry.section, from: from, prefetched: entry.prefetched, &home.shard, &results)
+            replicator.apply(entry, from: from, &home.shard, &results)
           }
         }
       }

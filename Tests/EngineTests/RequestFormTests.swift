@@ -5,7 +5,7 @@ import Wire
 
 @Suite("Encoding an operation for another node")
 struct RequestFormTests {
-  enum Variant: CaseIterable { case plain, typed, expiring, timeout, concern, synced }
+  enum Variant: CaseIterable { case plain, typed, expiring, timeout, concern, synced, idempotent }
 
   @Test("the short encoding equals the general one", arguments: Variant.allCases, [0, 1, 15, 100, 300])
   func encodings(variant: Variant, valueCount: Int) {
@@ -18,6 +18,9 @@ struct RequestFormTests {
       switch variant {
       case .plain, .expiring: break
       case .typed: operation.contentType = RecordContentType(literal: .init(rebasing: text[..<5]))
+      case .idempotent:
+        operation.options.idempotencyKey = .init(rebasing: text[..<(6 + valueCount % 67)])
+        operation.options.keyRate = .busyHost
       case .timeout: operation.options.timeout = 250
       case .concern: operation.options.concern = .all
       case .synced: operation.options.sync = .required

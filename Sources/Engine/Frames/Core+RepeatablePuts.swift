@@ -16,7 +16,7 @@ extension Core {
   func prepareRepeatable(
     _ view: OperationView, _ record: RecordView, _ operation: UnsafeMutablePointer<Operation>
   ) throws(Problem) {
-    let key = view.idempotencyKey
+    let key = view.soleIdempotencyKey!
     guard key.count <= limits.idempotencyKey else { throw .idempotencyKeyTooLong }
     operation.pointee.hasOptions = true
     operation.pointee.options = frames.noOptions.pointee

@@ -199,7 +199,7 @@ extension Core {
       let sections = replicator.takeSections(&cursor, from: slot, &shard)
       if sections.isEmpty { break }
       for entry in sections {
-        replicator.apply(entry.section, from: slot, prefetched: entry.prefetched, &shard, &keyspace.results)
+        replicator.apply(entry, from: slot, &shard, &keyspace.results)
         // Acknowledgements only complete waits, so their events are handled together.
         if !entry.section.isAcknowledgement { drainReplicator() }
       }

@@ -52,7 +52,7 @@ struct Dedup: ~Copyable {
   }
 
   /// Whether anything is remembered of a key, whose hash this is.
-  @inline(__always)
+  @inline(always)
   func has(_ key: UnsafeRawBufferPointer, _ hash: UInt64, _ partition: PartitionID) -> Bool {
     if let sessionKey: SessionKey = SessionKey(key) {
       guard sessionKey.sequence >= sessionKey.floor else { return true }
@@ -74,6 +74,13 @@ struct Dedup: ~Copyable {
   func next(_ cursor: inout SavedCursor, of partition: PartitionID, now: UInt64) -> ResultWindow.Entry? {
     if let entry: ResultWindow.Entry = windows?[Int(partition.rawValue)].next(&cursor.number, now: now) { return entry }
     return sessions.next(&cursor.serial, of: partition, now: now)
+  }
+
+  /// False if `next` would return nil.
+  @inline(always)
+  func hasMore(after cursor: SavedCursor, of partition: PartitionID) -> Bool {
+    cursor.number < windows?[Int(partition.rawValue)].nextNumber ?? 0
+      || sessions.hasMore(from: cursor.serial, of: partition)
   }
 
   /// The number of results of a partition, including expired ones that still take memory.
@@ -104,30 +111,39 @@ struct Dedup: ~Copyable {
   }
 
   /// Remembers a result for the time that `limits` names.
-  ///
-  /// - Parameter hash: of the key, if it is known.
-  @inline(__always)
   mutating func remember(
     _ key: UnsafeRawBufferPointer, _ partition: PartitionID, _ fingerprint: Fingerprint, _ result: OperationResult,
-    basis: Revision, now: UInt64, limits: Limits, hash: UInt64? = nil
+    basis: Revision, now: UInt64, limits: borrowing Limits
   ) {
-    remember(
-      key, hash ?? self.hash(key), partition, fingerprint, result, basis: basis, now: now,
-      end: now &+ UInt64(limits.idempotencyWindow), share: limits.idempotencyKeys)
+    let (hash, end): (UInt64, UInt64) = (hash(key), now &+ UInt64(limits.idempotencyWindow))
+    remember(key, partition, now: now, end: end, share: limits.idempotencyKeys) {
+      $0.insert(key, hash, fingerprint, result, basis: basis, end: end, now: now)
+    }
   }
 
+  /// The same for a success that consists of a status and a revision, as that of a put does.
+  @inline(always)
+  mutating func remember(
+    _ key: UnsafeRawBufferPointer, _ hash: UInt64, _ fingerprint: Fingerprint, stored status: Status,
+    _ revision: Revision, now: UInt64, limits: borrowing Limits
+  ) {
+    let end: UInt64 = now &+ UInt64(limits.idempotencyWindow)
+    remember(key, revision.partition, now: now, end: end, share: limits.idempotencyKeys) {
+      $0.insert(key, hash, fingerprint, stored: status, revision, end: end, now: now)
+    }
+  }
+
+  @inline(always)
   private mutating func remember(
-    _ key: UnsafeRawBufferPointer, _ hash: UInt64, _ partition: PartitionID, _ fingerprint: Fingerprint,
-    _ result: OperationResult, basis: Revision, now: UInt64, end: UInt64, share: Int
+    _ key: UnsafeRawBufferPointer, _ partition: PartitionID, now: UInt64, end: UInt64, share: Int,
+    insert: (inout ResultWindow) -> Int
   ) {
     if let sessionKey: SessionKey = SessionKey(key) {
-      return sessions.remember(sessionKey, in: partition, end: end, now: now) {
-        $0.insert(key, hash, fingerprint, result, basis: basis, end: end, now: now)
-      }
+      return sessions.remember(sessionKey, in: partition, end: end, now: now, insert: insert)
     }
     let window = (windows ?? begin()) + Int(partition.rawValue)
     let before = window.pointee.footprint
-    _ = window.pointee.insert(key, hash, fingerprint, result, basis: basis, end: end, now: now)
+    _ = insert(&window.pointee)
     for _ in 0..<ResultWindow.forgottenPerInsert {
       guard window.pointee.bytes > Dedup.windowBytes, window.pointee.count > share,
         forgetOldest(of: window, newestEnd: end)

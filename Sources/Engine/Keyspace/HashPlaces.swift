@@ -50,6 +50,7 @@ struct HashPlaces: ~Copyable {
   }
 
   /// Adds a number that isn't there.
+  @inline(always)
   mutating func insert(_ hash: UInt64, _ number: Int) {
     if (count &+ 1) &* 2 > capacity { move(to: max(HashPlaces.smallest, 2 * capacity)) }
     put(HashPlaces.slot(hash, number))
@@ -62,6 +63,11 @@ struct HashPlaces: ~Copyable {
     var place = home(slot)
     while slots[place] != 0 { place = (place &+ 1) & mask }
     slots[place] = slot
+  }
+
+  mutating func removeAll() {
+    slots?.update(repeating: 0, count: capacity)
+    count = 0
   }
 
   /// Gives back most of the memory if it is much more than those that are left need.

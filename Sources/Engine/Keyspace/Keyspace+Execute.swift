@@ -140,13 +140,13 @@ extension Keyspace {
   ///
   /// - Parameter hash: the key's hash, if already computed.
   mutating func remember(
-    _ result: OperationResult, of operation: UnsafePointer<Operation>, _ fingerprint: Fingerprint, hash: UInt64? = nil,
+    _ result: OperationResult, of operation: UnsafePointer<Operation>, _ fingerprint: Fingerprint,
     _ shard: inout Shard
   ) {
     let partition = operation.pointee.key.partition
     results.remember(
       operation.pointee.options.idempotencyKey, partition, fingerprint, result,
-      basis: shard.basis(of: result, in: partition), now: shard.wall, limits: shard.limits, hash: hash)
+      basis: shard.basis(of: result, in: partition), now: shard.wall, limits: shard.limits)
     if shard.isReplicated { events.append(.savedResult(partition)) }
   }
 

@@ -24,10 +24,15 @@ extension Keyspace {
 
   /// Whether the write's result can be kept. The clients that use the most memory are refused first. One partition or
   /// session gets half of the budget, because its buffer is copied when it grows.
-  @inline(__always)
+  @inline(always)
   mutating func admitsResult(of operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Bool {
+    results.footprint < min(shard.store.resultAllowance &>> 2, Limits.partitionResultBytes / 2)
+      || isWithinShare(operation, shard)
+  }
+
+  @inline(never)
+  private mutating func isWithinShare(_ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Bool {
     let sixteenth: Int = shard.store.resultLimit / 16
-    if results.footprint < min(4 &* sixteenth, Limits.partitionResultBytes / 2) { return true }
     var bytes: Int = results.bytes(of: operation.pointee.key.partition)
     var share: Int = 15 - Int(operation.pointee.options.keyRate.rawValue)
     if let key: SessionKey = SessionKey(operation.pointee.options.idempotencyKey) {

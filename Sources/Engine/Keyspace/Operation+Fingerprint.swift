@@ -114,13 +114,13 @@ private struct HashedFields {
   @inline(__always)
   mutating func add(byte: UInt8) {
     (base + count).storeBytes(of: byte, as: UInt8.self)
-    count += 1
+    count &+= 1
   }
 
   @inline(__always)
   mutating func add(_ number: UInt64) {
     (base + count).storeBytes(of: number.littleEndian, as: UInt64.self)
-    count += 8
+    count &+= 8
   }
 
   /// Adds a text behind its length.
@@ -128,6 +128,6 @@ private struct HashedFields {
   mutating func add(_ text: UnsafeRawBufferPointer) {
     add(UInt64(text.count))
     if let bytes = text.baseAddress { copyBytes(base + count, bytes, text.count) }
-    count += text.count
+    count &+= text.count
   }
 }

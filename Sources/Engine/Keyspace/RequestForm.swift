@@ -34,50 +34,43 @@ package struct RequestForm {
     return terms
   }
 
-  /// The head of its record if it has no conditions, as most operations. Building `terms` costs more than writing one.
-  @inline(__always) private var unconditionalHead: RecordHead? {
+  /// The head of its record and its idempotency key, if it has no other conditions. That holds for most operations, and
+  /// building `terms` costs more than writing one.
+  @inline(always) private var unconditional: (head: RecordHead, idempotencyKey: UnsafeRawBufferPointer)? {
+    let type: RecordContentType = operation.pointee.contentType
     guard operation.pointee.hasOptions else {
-      return RequestWriter.head(kind, timeToLive: 0, contentType: operation.pointee.contentType)
+      return (RequestWriter.head(kind, timeToLive: 0, contentType: type), UnsafeRawBufferPointer(start: nil, count: 0))
     }
-    // The node may have added the parts of a concern since it parsed the operation.
-    guard operation.pointee.options.isExpiringPut, operation.pointee.options.timeout == 0,
-      operation.pointee.options.concern == .majority, operation.pointee.options.sync == .inherited
+    guard Operation.isUnconditionalPut(operation), operation.pointee.options.timeout == 0,
+      operation.pointee.options.readLevel == .local
     else { return nil }
-    return RequestWriter.head(
-      kind, timeToLive: operation.pointee.options.timeToLive, contentType: operation.pointee.contentType)
+    let head: RecordHead = RequestWriter.head(.put, timeToLive: operation.pointee.options.timeToLive, contentType: type)
+    return (head, operation.pointee.options.idempotencyKey)
   }
 
   /// Bytes that it takes.
-  @inline(__always) package var room: Int {
-    guard let head = unconditionalHead else { return conditionalRoom }
-    return RequestWriter.room(head, map: map.count, key: key.count, value: value.count)
-  }
-
-  @inline(never) private var conditionalRoom: Int {
-    RequestWriter.room(kind, map: map, key: key, value: value.count, terms: terms)
+  package var room: Int {
+    var count: Int = 0
+    write {
+      count = $0
+      return nil
+    }
+    return count
   }
 
   /// Writes as many bytes as `room` says.
-  @inline(__always)
-  package func write(to target: UnsafeMutableRawPointer) {
-    guard let head = unconditionalHead else { return writeConditional(to: target) }
-    assert(room == conditionalRoom, "an operation with conditions was taken for an expiring put")
-    RequestWriter.write(kind, .reply, head, map: map, key: key, value: value, to: target)
-  }
-
-  @inline(never)
-  private func writeConditional(to target: UnsafeMutableRawPointer) {
-    RequestWriter.write(kind, .reply, map: map, key: key, value: value, terms: terms, to: target)
-  }
+  package func write(to target: UnsafeMutableRawPointer) { write { _ in target } }
 
   /// Writes it where `reserve` says, given `room`. That builds the terms only once.
   @inline(__always)
   func write(reserving reserve: (Int) -> UnsafeMutableRawPointer?) {
-    if let head: RecordHead = unconditionalHead {
-      guard let target = reserve(RequestWriter.room(head, map: map.count, key: key.count, value: value.count)) else {
-        return
-      }
-      RequestWriter.write(kind, .reply, head, map: map, key: key, value: value, to: target)
+    if let (head, once) = unconditional {
+      let added: Int = RequestWriter.room(idempotencyKey: once.count)
+      let count: Int = RequestWriter.room(head, map: map.count, key: key.count, value: value.count) &+ added
+      assert(count == RequestWriter.room(kind, map: map, key: key, value: value.count, terms: terms), "terms are lost")
+      guard let target = reserve(count) else { return }
+      RequestWriter.write(kind, .reply, head, map: map, key: key, value: value, to: target + added)
+      if added > 0 { RequestWriter.prepend(idempotencyKey: once, operation.pointee.options.keyRate, at: target) }
     } else {
       let terms: OperationTerms = terms
       guard let target = reserve(RequestWriter.room(kind, map: map, key: key, value: value.count, terms: terms)) else {

@@ -27,6 +27,18 @@ struct ResultWindow: ~Copyable {
     /// Of an entry without a whole result: by how much its status exceeds 200.
     var success: UInt8
     var layout: Layout
+
+    @inline(always)
+    init(
+      _ layout: Layout, _ status: Status, _ key: UnsafeRawBufferPointer, _ hash: UInt64, _ fingerprint: Fingerprint,
+      _ basis: Revision, end: UInt64
+    ) {
+      (self.layout, self.fingerprint, self.basis, self.end) = (layout, fingerprint, basis, end)
+      (self.hash, keyCount) = (UInt32(truncatingIfNeeded: hash), UInt16(key.count))
+      success = UInt8(truncatingIfNeeded: status.rawValue &- Status.ok.rawValue)
+    }
+
+    var status: Status { Status(rawValue: Status.ok.rawValue &+ UInt16(success)) }
   }
 
   /// A result in the buffer, which stays there until the window is changed.
@@ -138,11 +150,7 @@ struct ResultWindow: ~Copyable {
     end time: UInt64, now: UInt64
   ) -> Int {
     let layout = result.layout(basis: basis)
-    let head = Head(
-      end: time, fingerprint: fingerprint, basis: basis, hash: UInt32(truncatingIfNeeded: hash),
-      keyCount: UInt16(key.count),
-      success: layout != .whole ? UInt8(truncatingIfNeeded: result.status.rawValue &- Status.ok.rawValue) : 0,
-      layout: layout)
+    let head = Head(layout, result.status, key, hash, fingerprint, basis, end: time)
     let size = Entry.size(layout, key: key.count, value: result.essence.count)
     if let known = find(key, hash) {
       let number = number(at: UnsafeMutableRawPointer(known.head) - base.unsafelyUnwrapped)
@@ -157,19 +165,50 @@ struct ResultWindow: ~Copyable {
       numbers.remove(hash, number)
       known.head.pointee.end = 0
     }
+    return append(hash, size: size, now: now) { $0.write(head, key, result) }
+  }
+
+  /// The same for a success that consists of a status and a revision.
+  @inline(always)
+  mutating func insert(
+    _ key: UnsafeRawBufferPointer, _ hash: UInt64, _ fingerprint: Fingerprint, stored status: Status,
+    _ basis: Revision, end time: UInt64, now: UInt64
+  ) -> Int {
+    guard find(key, hash) == nil else {
+      return insert(key, hash, fingerprint, OperationResult(stored: status, basis), basis: basis, end: time, now: now)
+    }
+    return append(hash, size: Entry.size(.plain, key: key.count, value: 0), now: now) {
+      $0.write(Head(.plain, status, key, hash, fingerprint, basis, end: time), key)
+    }
+  }
+
+  @inline(always)
+  private mutating func append(_ hash: UInt64, size: Int, now: UInt64, write: (Entry) -> Void) -> Int {
     if end &+ size > capacity { grow(size) }
-    let entry = entry(at: end)
-    let number = number(at: end)
-    entry.write(head, key, result)
+    let (entry, number): (Entry, Int) = (entry(at: end), number(at: end))
+    write(entry)
+    bytes &+= entry.bytes
     numbers.insert(hash, number)
     end &+= size
-    bytes &+= entry.bytes
-    // Those that are void, too.
+    if self.entry(at: start).end <= now { forgetExpired(now: now) }
+    return number
+  }
+
+  /// Void results count as expired.
+  @inline(never)
+  private mutating func forgetExpired(now: UInt64) {
     for _ in 0..<Self.forgottenPerInsert {
       guard let first, first.end <= now else { break }
       forgetNext()
     }
-    return number
+  }
+
+  /// Forgets all results, unless clearing the table would cost more than removing them one by one.
+  mutating func forgetAllIfCheaper() -> Bool {
+    guard numbers.footprint <= 256 * min(count, Self.forgottenPerInsert) else { return false }
+    numbers.removeAll()
+    (gone, start, end, bytes) = (gone &+ end, 0, 0, 0)
+    return true
   }
 
   /// Forgets the oldest result; there is one.
@@ -240,10 +279,7 @@ extension ResultWindow.Entry {
   /// Writes a success that depends on no record into `markerSize` bytes of memory.
   init(marker key: UnsafeRawBufferPointer, _ partition: PartitionID, end: UInt64, in memory: UnsafeMutableRawPointer) {
     self.init(head: memory.assumingMemoryBound(to: ResultWindow.Head.self))
-    let fields: ResultWindow.Head = ResultWindow.Head(
-      end: end, fingerprint: Fingerprint(), basis: Revision(before: partition), hash: 0, keyCount: UInt16(key.count),
-      success: 0, layout: .plain)
-    write(fields, key, OperationResult(status: .ok))
+    write(ResultWindow.Head(.plain, .ok, key, 0, Fingerprint(), Revision(before: partition), end: end), key)
   }
 
   /// Bytes in the buffer.
@@ -292,7 +328,7 @@ extension ResultWindow.Entry {
   /// What the write answered.
   var result: OperationResult {
     guard head.pointee.layout == .whole else {
-      var result = OperationResult(stored: Status(rawValue: Status.ok.rawValue &+ UInt16(head.pointee.success)), basis)
+      var result = OperationResult(stored: head.pointee.status, basis)
       if head.pointee.layout == .short {
         result.contentType = RecordContentType(code: shortRest[1])
         result.value = UnsafeRawBufferPointer(start: shortRest + 2, count: valueCount)
@@ -304,14 +340,26 @@ extension ResultWindow.Entry {
     return result
   }
 
+  /// The parts of `result` that a follower is sent.
+  @inline(always) var summary: (status: Status, formFlags: UInt8, value: UnsafeRawBufferPointer) {
+    if head.pointee.layout == .plain { return (head.pointee.status, 0, UnsafeRawBufferPointer(start: nil, count: 0)) }
+    let whole: OperationResult = result
+    return (whole.status, whole.form.flags, whole.value)
+  }
+
   /// What it counts for in `Dedup.windowBytes`: about what a follower is sent.
-  fileprivate var bytes: Int {
+  @inline(always) fileprivate var bytes: Int {
     128 &+ Int(head.pointee.keyCount) &+ valueCount
   }
 
-  fileprivate func write(_ new: ResultWindow.Head, _ key: UnsafeRawBufferPointer, _ result: OperationResult) {
+  @inline(always)
+  fileprivate func write(_ new: ResultWindow.Head, _ key: UnsafeRawBufferPointer) {
+    copyValue(UnsafeMutableRawPointer(head + 1), key.baseAddress.unsafelyUnwrapped, key.count)
     head.initialize(to: new)
-    copyBytes(UnsafeMutableRawPointer(head + 1), key.baseAddress.unsafelyUnwrapped, key.count)
+  }
+
+  fileprivate func write(_ new: ResultWindow.Head, _ key: UnsafeRawBufferPointer, _ result: OperationResult) {
+    write(new, key)
     guard new.layout != .plain else { return }
     let value = result.essence
     if new.layout == .short {

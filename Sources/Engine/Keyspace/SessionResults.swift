@@ -13,6 +13,8 @@ struct SessionResults: ~Copyable {
     /// References with a lower serial number belong to an earlier session at the same index.
     fileprivate let firstSerial: Int
     fileprivate(set) var floor: UInt64 = 0
+    /// The highest sequence among its results.
+    fileprivate var highest: UInt64 = 0
     /// When its newest result expires.
     fileprivate var end: UInt64 = 0
     /// The last compaction that kept a reference for its floor.
@@ -20,7 +22,22 @@ struct SessionResults: ~Copyable {
     fileprivate(set) var results: ResultWindow = ResultWindow()
 
     /// Bytes of memory beside its results, including its entries in the tables.
-    fileprivate static var overhead: Int { 224 }
+    fileprivate static var overhead: Int { 232 }
+
+    @inline(always) fileprivate var isOldestAcknowledged: Bool {
+      guard let oldest: ResultWindow.Entry = results.first else { return false }
+      return SessionKey.sequence(of: oldest.key) < floor
+    }
+
+    /// Does a bounded amount of work, so some may be left.
+    @inline(never)
+    fileprivate mutating func freeAcknowledged() {
+      if highest < floor, results.forgetAllIfCheaper() { return }
+      for _ in 0..<ResultWindow.forgottenPerInsert {
+        guard isOldestAcknowledged else { return }
+        results.forgetNext()
+      }
+    }
   }
 
   private struct Reference {
@@ -105,23 +122,17 @@ struct SessionResults: ~Copyable {
     session.deinitialize(count: 1).deallocate()
   }
 
-  /// Raises a session's floor, and frees a bounded number of results below it.
-  @inline(__always)
+  /// Raises a session's floor, and frees results below it.
+  @inline(always)
   func acknowledge(below floor: UInt64, in session: UnsafeMutablePointer<Session>) {
     session.pointee.floor = max(session.pointee.floor, floor)
-    guard freesResults else { return }
-    for _ in 0..<ResultWindow.forgottenPerInsert {
-      guard let oldest: ResultWindow.Entry = session.pointee.results.first,
-        SessionKey.sequence(of: oldest.key) < session.pointee.floor
-      else { return }
-      session.pointee.results.forgetNext()
-    }
+    if freesResults, session.pointee.isOldestAcknowledged { session.pointee.freeAcknowledged() }
   }
 
   /// Applies the key's floor, and saves its result unless that is acknowledged already.
   ///
   /// - Parameter insert: adds the result to a window, and returns its number.
-  @inline(__always)
+  @inline(always)
   mutating func remember(
     _ key: SessionKey, in partition: PartitionID, end: UInt64, now: UInt64, insert: (inout ResultWindow) -> Int
   ) {
@@ -133,6 +144,7 @@ struct SessionResults: ~Copyable {
     if key.sequence >= (freesResults ? session.pointee.floor : 1) {
       let (before, next): (Int, Int) = (session.pointee.results.footprint, session.pointee.results.nextNumber)
       number = insert(&session.pointee.results)
+      session.pointee.highest = max(session.pointee.highest, key.sequence)
       footprint &+= session.pointee.results.footprint &- before
       guard number == next else { return }  // a repeated result has its reference
     }
@@ -149,6 +161,13 @@ struct SessionResults: ~Copyable {
 
   /// An upper bound on the entries that `next` returns for a partition.
   func count(of partition: PartitionID) -> Int { partitions?[Int(partition.rawValue)].count ?? 0 }
+
+  /// Whether a partition has a reference with at least this serial number.
+  @inline(always)
+  func hasMore(from serial: Int, of partition: PartitionID) -> Bool {
+    guard let references: References = partitions?[Int(partition.rawValue)], references.count > 0 else { return false }
+    return references.buffer[references.count &- 1].serial >= serial
+  }
 
   /// Returns a partition's next result or marker, which is valid until the next call, and advances `serial`.
   func next(_ serial: inout Int, of partition: PartitionID, now: UInt64) -> ResultWindow.Entry? {

@@ -34,10 +34,11 @@ extension Core {
     guard let stored: PutResult = tryPut(operation, over: connection, hint: hint, valueHash: bodyHash) else {
       return nil
     }
-    keyspace.remember(
-      OperationResult(stored: stored.status, stored.revision(in: partition)), of: operation,
-      Fingerprint(told: Fingerprint.value(ofPlainPut: operation, bodyHash: bodyHash)), hash: keyHash, &shard)
-    drainKeyspace()
+    keyspace.results.remember(
+      operation.pointee.options.idempotencyKey, keyHash,
+      Fingerprint(told: Fingerprint.value(ofPlainPut: operation, bodyHash: bodyHash)), stored: stored.status,
+      stored.revision(in: partition), now: wall, limits: shard.configuration.limits)
+    if shard.isReplicated { replicator.replicateResult(in: partition, &shard) }
     return stored
   }
 

@@ -8,6 +8,8 @@ import Wire
 struct SectionGroup: ~Copyable {
   struct Entry {
     let section: SectionView
+    /// The RESULT that directly precedes it. A write's result needs no prefetching apart from its record's.
+    let result: SectionView?
     fileprivate let partition: UnsafeMutablePointer<Partition>
     /// For the first records of an APPEND, in their order.
     fileprivate(set) var prefetched = UnsafeBufferPointer<RecordFetch>(start: nil, count: 0)
@@ -38,9 +40,10 @@ struct SectionGroup: ~Copyable {
 
   /// Adds a section of one of the store's partitions, and runs its first stage.
   @inline(__always)
-  mutating func append(_ section: SectionView, _ store: borrowing Store) {
+  mutating func append(_ section: SectionView, after result: SectionView?, _ store: borrowing Store) {
     precondition(!isFull, "too many sections")
-    (slots + count).initialize(to: Entry(section: section, partition: store.prefetchReplicated(section.partition)))
+    (slots + count).initialize(
+      to: Entry(section: section, result: result, partition: store.prefetchReplicated(section.partition)))
     count &+= 1
   }
 

@@ -26,9 +26,10 @@ extension Replicator {
       } else if isGrant {
         state.grants.append(section)
       } else {
-        state.incoming.append(section, shard.store)
+        let records: SectionView? = section.isResult ? cursor.takeAppend(to: section.partition) : nil
+        state.incoming.append(records ?? section, after: records == nil ? nil : section, shard.store)
         let part = shard.part(section.partition)
-        if section.isAppend { state.fetchReplica(part) } else { state.fetchOwner(part) }
+        if section.isAppend || section.isResult { state.fetchReplica(part) } else { state.fetchOwner(part) }
       }
     }
     state.incoming.prefetch(shard.store) { state.fetchFollowers(shard.part($0)) }
@@ -65,6 +66,14 @@ extension Replicator {
     for index in 0..<count where fetches[index].partition != nil && operations[index].kind.isWrite {
       state.fetchFollowers(shard.part(operations[index].key.partition))
     }
+  }
+
+  /// Applies an entry that `takeSections` has returned.
+  @inline(always)
+  mutating func apply(_ entry: SectionGroup.Entry, from slot: MemberSlot, _ shard: inout Shard, _ results: inout Dedup)
+  {
+    if let result: SectionView = entry.result { applyResult(result, shard, &results) }
+    apply(entry.section, from: slot, prefetched: entry.prefetched, &shard, &results)
   }
 
   /// Applies a section of one of this core's partitions.
@@ -161,7 +170,7 @@ extension Replicator {
       answered(.position(LogEnd(epoch: section.markEpoch, offset: section.markOffset)), section, slot, part, &shard)
     case .refuse: answered(.refuse(section.markEpoch), section, slot, part, &shard)
     case .delta: events.append(.delta(DeltaSection(section), slot))
-    case .result: remember(section, slot, part, &shard, &results)
+    case .result: applyResult(section, shard, &results)
     case .reads:
       for index in 0..<section.tagCount { shard.store.markRead(tag: section.tag(index), in: section.partition) }
     case .confirm: confirm(section, slot, part, &shard)
@@ -316,30 +325,6 @@ extension Replicator {
     state[part].replica.didTruncate(to: offset.previous)
     state[part].replica.stopListening()
     state.noteFailure(StallReason(error), part)
-  }
-
-  /// Saves the result of a write with an idempotency key. The result arrives before its record.
-  private mutating func remember(
-    _ section: SectionView, _ slot: MemberSlot, _ part: Int, _ shard: inout Shard, _ results: inout Dedup
-  ) {
-    guard state[part].replica.isListening(section.epoch, stream: section.stream),
-      !section.resultKey.isEmpty
-    else { return }
-    var result = OperationResult(status: Status(rawValue: section.status))
-    if result.status.isError { result.problem = Problem(result.status) }
-    result.value = section.resultValue
-    if !result.value.isEmpty { result.form = OperationResult.Form(rawValue: section.flags) ?? .value }
-    // The result may predate the stream's epoch, so look it up in the history received when the stream started.
-    let epoch = state[part].replica.history.end(at: section.offset).epoch
-    let basis = Revision(partition: section.partition, epoch: epoch, offset: section.offset)
-    // A result restored from a snapshot has no record.
-    if section.offset != .none, !result.status.isError {
-      result.hasRevision = true
-      result.revision = basis
-    }
-    results.remember(
-      section.resultKey, section.partition, Fingerprint(told: section.fingerprint), result, basis: basis,
-      now: section.time, limits: shard.limits)
   }
 
   // MARK: As an owner

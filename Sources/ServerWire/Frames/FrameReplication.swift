@@ -147,6 +147,7 @@ public enum SectionLayout {
   @inlinable package var isAppend: Bool { rawKind == SectionKind.append.rawValue }
   @inlinable package var isAcknowledgement: Bool { rawKind == SectionKind.acknowledge.rawValue }
   @inlinable package var isGrant: Bool { rawKind == SectionKind.grant.rawValue }
+  @inlinable package var isResult: Bool { rawKind == SectionKind.result.rawValue }
   /// By kind; see the article.
   @inlinable package var flags: UInt8 { read(UInt8.self, 3) }
   /// Bytes of the section, its head included.
@@ -250,11 +251,15 @@ public enum SectionLayout {
       else { throw .malformed }
       // With a constant kind, the checks of the frequent sections are inlined without a switch.
       let isSound =
-        section.isAppend
-        ? Self.isSound(section, .append)
-        : section.isAcknowledgement
-          ? Self.isSound(section, .acknowledge)
-          : SectionKind(rawValue: section.rawKind).map { Self.isSound(section, $0) } ?? false
+        if section.isAppend {
+          Self.isSound(section, .append)
+        } else if section.isAcknowledgement {
+          Self.isSound(section, .acknowledge)
+        } else if section.isResult {
+          Self.isSound(section, .result)
+        } else {
+          SectionKind(rawValue: section.rawKind).map { Self.isSound(section, $0) } ?? false
+        }
       guard isSound else { throw .malformed }
       at += section.length
     }
@@ -266,6 +271,11 @@ public enum SectionLayout {
     let section = SectionView(next)
     next += section.length
     return section
+  }
+
+  /// The next section, if it is an APPEND to this partition.
+  @inlinable package mutating func takeAppend(to partition: PartitionID) -> SectionView? {
+    next < end && SectionView(next).isAppend && SectionView(next).partition == partition ? take() : nil
   }
 
   @inline(always)

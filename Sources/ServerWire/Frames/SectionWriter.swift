@@ -193,13 +193,14 @@ package struct SectionWriter: ~Copyable {
   }
 
   /// A RESULT.
+  @inline(always)
   package mutating func result(
     _ partition: PartitionID, _ epoch: Epoch, stream: UInt32, offset: Offset, fingerprint: UInt64, time: UInt64,
     status: UInt16, record: UInt8 = 0, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer
   ) {
-    let used = SectionLayout.resultCount + key.count + value.count
-    let length = FrameLayout.padded(used)
+    let length = FrameLayout.padded(SectionLayout.resultCount &+ key.count &+ value.count)
     let section = begin(.result, partition, epoch, stream, flags: record, length: length)
+    SectionLayout.store(0 as UInt64, at: length &- 8, of: section)
     SectionLayout.store(offset.rawValue, at: 16, of: section)
     SectionLayout.store(fingerprint, at: 24, of: section)
     SectionLayout.store(time, at: 32, of: section)
@@ -207,8 +208,7 @@ package struct SectionWriter: ~Copyable {
     SectionLayout.store(UInt16(key.count), at: 42, of: section)
     SectionLayout.store(UInt32(value.count), at: 44, of: section)
     let bytes = section + SectionLayout.resultCount
-    if let start = key.baseAddress { bytes.copyMemory(from: start, byteCount: key.count) }
+    if let start = key.baseAddress { copyValue(bytes, start, key.count) }
     if let start = value.baseAddress { (bytes + key.count).copyMemory(from: start, byteCount: value.count) }
-    (bytes + key.count + value.count).initializeMemory(as: UInt8.self, repeating: 0, count: length - used)
   }
 }

@@ -261,7 +261,16 @@ public enum FrameRevision {
   /// The record. If a long value follows the frame, only the part before the value is here.
   @inlinable @inline(__always)
   package var record: RecordView {
-    RecordView(base + OperationLayout.headCount + (conditions == 0 ? 0 : conditionCount))
+    let count = conditions == 0 ? 0 : soleIdempotencyKey.map { FrameLayout.padded(2 &+ $0.count) } ?? conditionCount
+    return RecordView(base + OperationLayout.headCount + count)
+  }
+
+  /// The idempotency key if it is the only condition, as in most writes of the libraries.
+  @inlinable @inline(always) package var soleIdempotencyKey: UnsafeRawBufferPointer? {
+    guard conditions == OperationLayout.idempotencyCondition else { return nil }
+    let text: UnsafeRawPointer = base + OperationLayout.headCount
+    return UnsafeRawBufferPointer(
+      start: text + 2, count: Int(UInt16(littleEndian: text.loadUnaligned(as: UInt16.self))))
   }
 
   /// Bytes of the conditions.
@@ -358,10 +367,10 @@ public enum FrameRevision {
     else { return false }
     let length = self.length
     guard isLong || length <= room else { return false }
-    guard conditions == 0 || areConditionsSound(room: room) else { return false }
+    guard conditions == 0 || soleIdempotencyKey != nil || areConditionsSound(room: room) else { return false }
     let record = self.record
     let start = record.base - base
-    guard length &- start == record.length else { return false }
+    guard start &+ RecordLayout.headerCount <= room, length &- start == record.length else { return false }
     return record.isRequest(operation, room: room &- start, isLong: isLong)
   }
 

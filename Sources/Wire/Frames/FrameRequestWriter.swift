@@ -230,6 +230,25 @@ public struct RequestWriter: ~Copyable {
     if let bytes = value.baseAddress { copyValue(names + map.count + key.count, bytes, value.count) }
   }
 
+  /// Bytes that an idempotency key adds to an operation.
+  @inlinable @inline(always)
+  package static func room(idempotencyKey count: Int) -> Int { count == 0 ? 0 : FrameLayout.padded(2 &+ count) }
+
+  /// Adds an idempotency key to the operation without conditions that starts `room(idempotencyKey:)` bytes after `at`.
+  @inlinable @inline(always)
+  package static func prepend(idempotencyKey key: UnsafeRawBufferPointer, _ rate: KeyRate, at: UnsafeMutableRawPointer)
+  {
+    let added: Int = room(idempotencyKey: key.count)
+    let plain: OperationView = OperationView(at + added)
+    let conditions: UInt16 =
+      OperationLayout.idempotencyCondition | UInt16(rate.rawValue) << OperationLayout.keyRateShift
+    writeHead(plain.operation, plain.answer, conditions: conditions, length: plain.length &+ added, to: at)
+    // The key and its padding replace the previous head.
+    at.storeBytes(of: 0, toByteOffset: added, as: UInt64.self)
+    at.storeBytes(of: UInt16(key.count).littleEndian, toByteOffset: OperationLayout.headCount, as: UInt16.self)
+    copyValue(at + OperationLayout.headCount + 2, key.baseAddress!, key.count)
+  }
+
   /// Completes the frame and returns its bytes.
   package consuming func seal(id: UInt64, _ binding: FrameBinding) -> Int {
     FrameLayout.seal(base, length: end, .request, count: count, id: id, binding)
