@@ -11,6 +11,8 @@ struct ClusterStop: Sendable {
   private var detected: (since: UInt64, index: LogIndex?)?
   /// Since when this leaver has seen that a member answers no pings.
   private var unreachableSince: [NodeID: UInt64] = [:]
+  /// Since when all its attempts to connect to a member have been refused.
+  private var refusedSince: [NodeID: UInt64] = [:]
 
   mutating func mayExit(_ control: ControlPlane, _ topology: Topology, isJournaled: Bool, now: UInt64) -> Bool {
     let settings: ClusterSettings = control.settings
@@ -21,6 +23,8 @@ struct ClusterStop: Sendable {
     for member in others {
       let isUnreachable: Bool = control.health(of: member.id) == .unhealthy || isSaved
       unreachableSince[member.id] = isUnreachable ? unreachableSince[member.id] ?? now : nil
+      let isRefused: Bool = control.failover.reporter.observed.links.contains { $0.node == member.id && $0.isRefused }
+      refusedSince[member.id] = isRefused ? refusedSince[member.id] ?? now : nil
     }
     let isDispensable: Bool = isJournaled || topology.canRemove(control.id)
     guard !others.contains(where: { mayStay($0, control, isDispensable: isDispensable, now) }) else {
@@ -62,11 +66,13 @@ struct ClusterStop: Sendable {
     if control.stopping.contains(member.id) { return false }
     let settings: ClusterSettings = control.settings
     guard let since: UInt64 = unreachableSince[member.id], !settings.has(.waitsForDownMembers) else { return true }
-    let hasExited: Bool = control.failover.reporter.observed.links.contains { $0.node == member.id && $0.isRefused }
     guard member.state == .down else {
       // Without a leader, this node may be the one that is cut off, so silence says nothing.
-      return !hasExited || !isDispensable
+      return refusedSince[member.id] == nil || !isDispensable
     }
+    // A single refusal may come from a firewall that is being reloaded.
+    let hasExited: Bool =
+      refusedSince[member.id].map { control.hasRun(for: settings.joinTimeout, since: $0, now) } ?? false
     let timeout: UInt64 = hasExited ? settings.joinTimeout : settings.evictAfter
     return control.timers.silence(of: member.id) < timeout && !control.hasRun(for: timeout, since: since, now)
   }

@@ -101,5 +101,7 @@ extension SimulationOptions {
     122743,
     // An owner without a lease returned a write, regained the lease, and executed the next one.
     150359,
+    // A leaver that was cut off took one refused connection for the exit of the last other member.
+    401725,
   ]
 }
