@@ -148,7 +148,8 @@ extension World {
       if let host: Int = run.deployment.running.filter(admitsClients).randomElement(using: &chance) {
         sendToQueue(host, "&group=\(missing.group)&op=requeue", "", run) { _, _ in }
         take(from: missing.group, wait: "0", host, run)
-        while !audit.tickets.isEmpty { finishJob("done", host, run) }
+        // Each takes a connection, and the simulated kernel accepts more than a node's limit.
+        for _ in 0..<min(audit.tickets.count, 200) { finishJob("done", host, run) }
       }
       advance(300)
     }
