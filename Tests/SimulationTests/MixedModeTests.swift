@@ -17,6 +17,7 @@ import struct Engine.Core
 
   static let otherCatchers: [Violation.Invariant] = [
     .returnsMemory, .completeListings, .deliversMessages, .oneWorkerAtATime, .mutualExclusion, .appliesOnce,
+    .freesDeletedData,
   ]
 
   @Test(
@@ -76,6 +77,14 @@ import struct Engine.Core
     world.hosts[0].machine!.cores[0].connections.memory.adjust(.pages, by: 1)
     world.expectReturnedMemory()
     #expect(world.checker.violation?.invariant == .returnsMemory)
+  }
+
+  @Test("a copy that never learns of a commit is caught", arguments: [false, true])
+  func withheldCommits(isPlanted: Bool) {
+    var (world, _): (World, MixedRun) = cluster([], isPlanted ? .withholdsCommits : nil)
+    world.workload.isOver = true
+    world.expectCommittedCopies()
+    #expect(world.checker.violation?.invariant == (isPlanted ? .freesDeletedData : nil))
   }
 
   @Test("a crash within the promise passes the audit, and a second one is not injected")

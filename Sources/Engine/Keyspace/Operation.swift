@@ -82,6 +82,7 @@ package enum OperationKind: UInt8, CaseIterable {
   /// Whether it concerns a whole map, so that a task serves it.
   @inline(__always) var concernsMap: Bool { rawValue >= OperationKind.readMapSettings.rawValue && !concernsGroup }
 
+  /// Whether it concerns a consumer group of a log.
   @inline(__always) package var concernsGroup: Bool { rawValue >= OperationKind.takeMessages.rawValue }
 
   /// Whether clients rely on its order among the operations on its key. Only the core of the key's partition relays

@@ -56,6 +56,8 @@
     case tearsSnapshots
     /// A node keeps its copies of partitions that it no longer holds.
     case keepsSurplus
+    /// Followers never learn that the last records of an idle partition are committed.
+    case withholdsCommits
     /// A watcher's read that was woken and then refused waits on, and its timeout says that nothing has changed.
     case forgetsWakeUp
     /// A link that has reconnected counts as working, whether or not it carries large packets.

@@ -338,6 +338,9 @@ extension Replicator {
     guard !state.activeSlots.contains(where: { state.peers[$0]!.pointee.interleaved.contains(part) }) else { return }
     state[part].owner!.told = last
     state[part].owner!.owesCommit = false
+    #if DEBUG
+      if shard.configuration.mutation == .withholdsCommits { return }
+    #endif
     let id = shard.partition(part)
     let epoch = state[part].owner!.epoch
     for follower in state[part].owner!.followers

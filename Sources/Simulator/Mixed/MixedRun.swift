@@ -153,7 +153,7 @@ extension World {
   }
 
   /// A copy keeps deleted and replaced records until it learns that their successors are committed.
-  private mutating func expectCommittedCopies() {
+  mutating func expectCommittedCopies() {
     for host in hosts.indices {
       var pending: [Int] = Array(0..<partitionCount)
       let isCommitted: Bool = wait(seconds: 60) { world in
