@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+from contextlib import suppress
 
 import pytest
 
@@ -21,6 +22,14 @@ def small_site(site):
     subprocess.run(["umount", "--lazy", volume], check=True)
 
 
+def occupy(volume, free):
+    """Takes all but `free` bytes. It writes in small steps, since the journal may still be growing."""
+    with (volume / "other").open("wb", buffering=0) as file:
+        while (excess := shutil.disk_usage(volume).free - free) > 0:
+            with suppress(OSError):
+                file.write(bytes(min(excess, 1 << 16)))
+
+
 @pytest.mark.parametrize("event", ["none", "restart", "another file"])
 def test_the_journal_resumes_once_the_data_is_smaller(small_site, event):
     node, = small_site.start(0)
@@ -29,8 +38,7 @@ def test_the_journal_resumes_once_the_data_is_smaller(small_site, event):
     until(lambda: metric(node, "kvd_journal_failed"), "the volume is full")
     assert b"No space left" in node.call("GET", "/readyz?verbose").body
     if event == "another file":
-        volume = small_site.folder / "0"
-        (volume / "other").write_bytes(bytes(shutil.disk_usage(volume).free - 1_800_000))
+        occupy(small_site.folder / "0", free=1_800_000)
     elif event == "restart":
         kill([node])
         node, = small_site.start(0)

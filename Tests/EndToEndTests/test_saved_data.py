@@ -180,6 +180,9 @@ def test_a_snapshot_that_is_ahead_of_the_journal_is_set_aside(site):
     kill([node])
     for path, contents in journal.items():
         path.write_bytes(contents)
+    # The later writes are to look unsynced. With this file, their absence would count as damage.
+    hint, = site.files(0, "durable")
+    hint.unlink()
     node, = site.start(0)
     assert (get(node, "/early"), get(node, "/late")) == (b"v", 404)
     until(lambda: any(b"late" in path.read_bytes() for path in site.files(0, "*.kvd.before-loss")), "it is set aside")
