@@ -118,18 +118,19 @@ extension Core {
     connections.enter(connection, .idle, &shard)
     requests.head.pointee = body.pointee.head
     let bytes = UnsafePointer(body.pointee.headBytes.assumingMemoryBound(to: UInt8.self))
+    let resource: Resource = requests.head.pointee.resource(bytes, endpointTable)
     if let staged = body.pointee.staged, staged.value.count >= limits.stagedBody {
       body.pointee.staged = nil  // the request's now
       let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
       withUnsafePointer(to: staged) {
-        dispatch(connection, requests.head, bytes, nothing, staged: $0, started: body.pointee.started)
+        dispatch(connection, requests.head, bytes, resource, nothing, staged: $0, started: body.pointee.started)
       }
     } else {
       // A value that turned out to be small is copied into an ordinary segment; an extent of its own would waste a
       // page.
       let collected = UnsafeRawBufferPointer(start: body.pointee.collected.bytes, count: body.pointee.collected.count)
       let value = body.pointee.staged?.value ?? collected
-      dispatch(connection, requests.head, bytes, value, staged: nil, started: body.pointee.started)
+      dispatch(connection, requests.head, bytes, resource, value, staged: nil, started: body.pointee.started)
     }
     runBatch()
     free(body, of: connection)
@@ -170,6 +171,7 @@ extension Core {
   }
 
   /// How many bytes the body of an operation on a key may have.
+  @inline(always)
   func bodyLimit(_ kind: OperationKind) -> BodyLimit {
     kind == .put
       ? BodyLimit(bytes: limits.value, name: "limits.value")

@@ -147,8 +147,9 @@ extension Core {
         connections.block(connection, &shard)
         break
       }
-      if hasBarrier || requests.head.pointee.maySpanPartitions(bytes + used) {
-        let scope: RequestScope = requests.head.pointee.scope(bytes + used, endpointTable)
+      let resource: Resource = requests.head.pointee.resource(bytes + used, endpointTable)
+      if hasBarrier || !resource.isKey {
+        let scope: RequestScope = requests.head.pointee.scope(bytes + used, resource)
         if scope.isSpanning { runBatch() }
         guard connection.admits(scope) else {
           connections.block(connection, &shard)
@@ -181,7 +182,7 @@ extension Core {
         continue
       }
       let body = UnsafeRawBufferPointer(start: bytes + (used &+ headCount), count: bodyCount)
-      dispatch(connection, requests.head, bytes + used, body, staged: nil, started: monotonic)
+      dispatch(connection, requests.head, bytes + used, resource, body, staged: nil, started: monotonic)
       used = used &+ headCount &+ bodyCount
       if connection.pointee.isLast { return count }
       if connection.pointee.isQueued { break }

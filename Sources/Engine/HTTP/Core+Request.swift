@@ -11,7 +11,7 @@ extension Core {
   @inline(__always)
   mutating func dispatch(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
-    _ body: UnsafeRawBufferPointer, staged: UnsafePointer<StagedValue>?, started: UInt64
+    _ resource: Resource, _ body: UnsafeRawBufferPointer, staged: UnsafePointer<StagedValue>?, started: UInt64
   ) {
     let path = UnsafeRawBufferPointer(start: bytes + Int(head.pointee.path.offset), count: Int(head.pointee.path.count))
     let request = requests.entries + requests.count
@@ -29,7 +29,7 @@ extension Core {
         return dispatchFailed(problem, head.pointee.method)
       }
     }
-    guard case .key(let map, let key) = Resource.route(path, endpointTable), head.pointee.method != .options else {
+    guard case .key(let map, let key) = resource, head.pointee.method != .options else {
       return dispatchOther(connection, head, bytes, body, path)
     }
     if shard.cluster.gate == .refusesAll, !shard.cluster.isOwnRequest(head, bytes) {

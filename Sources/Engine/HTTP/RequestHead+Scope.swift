@@ -3,17 +3,17 @@ import ServerWire
 import Wire
 
 extension RequestHead {
-  /// False for most requests for keys, at the cost of one comparison.
-  @inline(__always)
-  func maySpanPartitions(_ bytes: UnsafePointer<UInt8>) -> Bool {
-    path.count > 4 && bytes[Int(path.offset) &+ 1] == UInt8(ascii: "v")
+  /// The resource that the request's path names.
+  @inline(always)
+  func resource(_ bytes: UnsafePointer<UInt8>, _ endpoints: EndpointTable) -> Resource {
+    Resource.route(UnsafeRawBufferPointer(start: bytes, slice: path), endpoints)
   }
 
   /// What the request may read or change.
   @inline(never)
-  func scope(_ bytes: UnsafePointer<UInt8>, _ endpoints: EndpointTable) -> RequestScope {
+  func scope(_ bytes: UnsafePointer<UInt8>, _ resource: Resource) -> RequestScope {
     let isRead: Bool = method == .get || method == .head
-    switch Resource.route(UnsafeRawBufferPointer(start: bytes, slice: path), endpoints) {
+    switch resource {
     case .key: return isRead && !hasQuery ? .keyRead : .keys
     case .map where isRead: return asksForJob(bytes) ? .keys : .spanningRead
     case .map: return method == .put || method == .patch || method == .delete ? .spanningWrite : .keys

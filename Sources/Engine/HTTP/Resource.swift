@@ -16,6 +16,9 @@ enum Resource {
   /// Anything else below `/v1/`.
   case unknown
 
+  @inline(always)
+  var isKey: Bool { if case .key = self { true } else { false } }
+
   /// Whether it reads or writes data, and so depends on the cluster's gate.
   var concernsKeys: Bool {
     switch self {
