@@ -107,12 +107,15 @@ extension World {
       return discard(run.deployment.running.filter { !run.deployment.originHosts.contains($0) }, run)
     }
     if permitsRecovery { runRecover(run) }
-    // After too many crashes, newcomers that were cut off may have left two histories. The ready one is kept.
+    // After too many crashes, newcomers that were cut off may have left two histories. The ready one is kept or,
+    // if neither is ready, the one that the nodes' warning names.
     let unready: [Int] = run.deployment.running.filter { !run.deployment.processes[$0]!.isReady }
-    if !run.checksOrigin, !run.checksOnlySynced, run.interventions > 1, unready.count < run.deployment.running.count,
+    let isAnyReady: Bool = unready.count < run.deployment.running.count
+    let unwanted: [Int] = unready.filter { isAnyReady || hosts[$0].machine?.view.preferredRival != nil }
+    if !run.checksOrigin, !run.checksOnlySynced, run.interventions > 1, isAnyReady || !unwanted.isEmpty,
       run.deployment.processes.contains(where: { $0?.mayBeRival == true })
     {
-      discard(unready, run)
+      discard(unwanted, run)
     }
   }
 

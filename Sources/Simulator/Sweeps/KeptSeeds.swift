@@ -103,5 +103,7 @@ extension SimulationOptions {
     150359,
     // A leaver that was cut off took one refused connection for the exit of the last other member.
     401725,
+    // Two clusters with writes, neither of them ready: the operator must follow the warning.
+    701123,
   ]
 }
