@@ -1,5 +1,6 @@
 import Basics
 import KVClientCore
+import Topology
 import Wire
 
 /// One step of an operator's action. The operator sees only `Deployment`.
@@ -108,10 +109,13 @@ extension World {
     }
     if permitsRecovery { runRecover(run) }
     // After too many crashes, newcomers that were cut off may have left two histories. The ready one is kept or,
-    // if neither is ready, the one that the nodes' warning names.
+    // if neither is ready, the one that the nodes' warning names. A cluster without writes must dissolve by itself.
     let unready: [Int] = run.deployment.running.filter { !run.deployment.processes[$0]!.isReady }
     let isAnyReady: Bool = unready.count < run.deployment.running.count
-    let unwanted: [Int] = unready.filter { isAnyReady || hosts[$0].machine?.view.preferredRival != nil }
+    let unwanted: [Int] = unready.filter {
+      let view: ClusterView? = hosts[$0].machine?.view
+      return isAnyReady || view?.preferredRival != nil && view?.topology?.isWritten == true
+    }
     if !run.checksOrigin, !run.checksOnlySynced, run.interventions > 1, isAnyReady || !unwanted.isEmpty,
       run.deployment.processes.contains(where: { $0?.mayBeRival == true })
     {
