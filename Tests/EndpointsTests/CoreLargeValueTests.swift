@@ -49,7 +49,7 @@ struct CoreLargeValueTests {
   }
 
   private static func held(_ node: TestNode) -> Int {
-    (0..<node.count).reduce(0) { $0 + node.cores[$1].connections.collectedBytes }
+    (0..<node.count).reduce(0) { $0 + node.cores[$1].connections.memory.buffers.bytes }
   }
 
   @Test("watchers get each kind of value in the same format as a small one", arguments: samples.indices)

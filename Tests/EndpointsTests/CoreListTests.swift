@@ -227,7 +227,7 @@ struct CoreListTests {
     // Control characters take six bytes each in JSON.
     #expect(node.ask("PUT", "/k", [], [UInt8](repeating: 1, count: 50_000)).status == 201)
     #expect(node.ask("POST", "/v1/batch", body: "[{\"op\":\"get\",\"key\":\"k\"}]").text.hasPrefix("[{\"status\":413,"))
-    #expect((0..<cores).allSatisfy { node.cores[$0].connections.collectedBytes == 0 })
+    #expect((0..<cores).allSatisfy { node.cores[$0].connections.memory.buffers.bytes == 0 })
     node.checkAtRest()
   }
 
@@ -245,14 +245,14 @@ struct CoreListTests {
     node.holdsMail = true
     for _ in 0..<20 { client.send(request("POST", "/v1/batch", body: batch)) }
     node.settle()
-    #expect(node.cores[0].connections.collectedBytes <= 210_000)
+    #expect(node.cores[0].connections.memory.buffers.bytes <= 210_000)
     node.holdsMail = false
     node.settle()
     let answers = client.takeAnswers()
     #expect(answers.map(\.status) == [Int](repeating: 200, count: 20))
     #expect(answers.count { $0.text.hasPrefix("[{\"status\":200,") } == 6)
     #expect(answers.count { $0.text.hasPrefix("[{\"status\":503,") } == 14)
-    #expect(node.cores[0].connections.collectedBytes == 0)
+    #expect(node.cores[0].connections.memory.buffers.bytes == 0)
     node.checkAtRest()
   }
 

@@ -129,7 +129,7 @@ struct TaskTests {
     context.give(OperationResult(Problem(.conflict, "x")), to: 0)
     let bodies = context.responses.map(\.body)
     #expect(bodies == [#"[{"status":409,"code":"conflict","detail":"x"},{"status":204}]"# + "\n"])
-    let (left, collected) = (context.tasks.all.count, context.connections.collectedBytes)
+    let (left, collected) = (context.tasks.all.count, context.connections.memory.buffers.bytes)
     #expect(left == 0 && collected == 0)
   }
 

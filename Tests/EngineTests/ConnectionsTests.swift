@@ -157,10 +157,10 @@ struct ConnectionsTests {
     bench.attach(value, isInLog: true)
     bench.attach(value, isInLog: false)
     #expect(bench.pins == 2)
-    #expect(bench.connections.collectedBytes == 5)
+    #expect(bench.connections.memory.buffers.bytes == 5)
     bench.connections.releaseOutput(bench.connection, &bench.home.shard)
     #expect(bench.pins == 0)
-    #expect(bench.connections.collectedBytes == 0)
+    #expect(bench.connections.memory.buffers.bytes == 0)
     #expect(bench.connections.chunks.used == 0)
   }
 

@@ -66,7 +66,7 @@ struct CoreBoundTests {
     #expect(clients[0].takeAnswers().map(\.status) == [201])
     #expect(clients[1].takeAnswers().map(\.status) == [200])
     #expect(clients[2].text == "")
-    #expect(node.cores[0].connections.collectedBytes == 0)
+    #expect(node.cores[0].connections.memory.buffers.bytes == 0)
     node.checkAtRest()
   }
 

@@ -68,7 +68,7 @@ struct CoreOverloadTests {
     cluster.settle()
     for node in cluster.nodes { node.connect().send(request("PUT", "/a", [], bytes(30_001)).dropLast()) }
     cluster.settle()
-    #expect(cluster.nodes.map { $0.cores[0].connections.collectedBytes } == [30_000, 30_000])
+    #expect(cluster.nodes.map { $0.cores[0].connections.memory.buffers.bytes } == [30_000, 30_000])
     let client = cluster.nodes[0].connect()
     for n in 0..<50 {
       let path = "/" + cluster.key(of: 1, n)

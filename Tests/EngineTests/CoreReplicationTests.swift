@@ -205,7 +205,7 @@ struct CoreReplicationTests {
       #expect(cluster.nodes[1].ask("GET", "/\(key)").body == whole)
     }
     for node in 1...2 {
-      for core in 0..<cores { #expect(cluster.nodes[node].cores[core].connections.collectedBytes == 0) }
+      for core in 0..<cores { #expect(cluster.nodes[node].cores[core].connections.memory.buffers.bytes == 0) }
       #expect(used(node) < before[node] + 4_000_000)
     }
   }
@@ -226,11 +226,11 @@ struct CoreReplicationTests {
     cluster.settle()
     client.send(Array(whole[50_000...]))
     cluster.settle()
-    #expect(client.takeAnswers().isEmpty && cluster.nodes[1].cores[0].connections.collectedBytes == 100_000)
+    #expect(client.takeAnswers().isEmpty && cluster.nodes[1].cores[0].operations.queue.valueBytes == 100_000)
     cluster.advance(400)
     #expect(client.takeAnswers().map(\.status) == [503])
     #expect(
-      cluster.nodes[1].cores[0].connections.collectedBytes == 0
+      cluster.nodes[1].cores[0].operations.queue.valueBytes == 0
         && cluster.nodes[1].cores[0].shard.store.usedBytes == used)
   }
 

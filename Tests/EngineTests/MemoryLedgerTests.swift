@@ -102,6 +102,28 @@ extension CoreLedger {
     #expect(shared.ledger.isEmpty && cores.allSatisfy { $0.deadline == .max })
   }
 
+  @Test("a reservation returns what it holds, however it was resized or moved")
+  func reservation() {
+    var core = CoreLedger(smallPlan, shared: shared, bufferLimit: 1000)
+    var reservation = Reservation()
+    for pool: BufferPool in [.pages, .batches] {
+      let granted =
+        core.request(500, in: pool, for: .task(1)) && core.takeGrant(in: pool, for: .task(1), into: &reservation)
+      #expect(granted)
+    }
+    core.shrink(&reservation, to: 100)
+    let extended = core.extend(&reservation, in: .batches, to: 900, tolerance: 0)
+    for bytes in [800, 300] { core.use(bytes, of: &reservation) }
+    let block = [UInt8](repeating: 0, count: 200).withUnsafeBytes { $0.heapCopy() }
+    let pin = core.adopt(block, in: reservation.pool)
+    let granted = reservation.granted
+    #expect(extended && granted == 900 && core.capacity == 500)
+    for _ in 0..<2 { core.release(&reservation) }
+    #expect(core.capacity == 800 && !shared.ledger.isEmpty)
+    core.free(block, pin)
+    #expect(core.capacity == 1000 && shared.ledger.isEmpty)
+  }
+
   @Test("a brief request overtakes the long ones that are not overdue")
   func briefRequests() {
     var core = CoreLedger(smallPlan, shared: shared)

@@ -9,9 +9,10 @@ final class FrameListingTask: RangeClient {
   var replyTo: ReplyTarget = .nobody
   private let reader: RangeReader
   private let isRelayed: Bool
-  /// The bytes that it holds of `BufferPool.pages`; nil until it has asked for them. Another node has reserved its own,
-  /// and two that waited for each other's memory would deadlock.
-  private var reserved: Int?
+  /// In `BufferPool.pages`. Another node has reserved its own, and two that waited for each other's memory would
+  /// deadlock.
+  private var reservation: Reservation = Reservation()
+  private var hasRequestedMemory: Bool = false
 
   init(_ operation: UnsafePointer<Operation>, _ context: inout some TaskHost) throws(Problem) {
     isRelayed = operation.pointee.isRelayed
@@ -60,14 +61,16 @@ final class FrameListingTask: RangeClient {
     guard replyTo.connection.flatMap({ context.connections.find($0) }) != nil else {
       return finish(OperationResult(.overloaded), &context)
     }
-    if !isRelayed, reserved ?? 0 == 0 {
+    if !isRelayed, reservation.granted == 0 {
       let bytes: Int = reader.query.footprint
-      if exchange(&reserved, with: 0) == nil, !context.connections.memory.request(bytes, in: .pages, for: .task(id)) {
+      let isFirst: Bool = !exchange(&hasRequestedMemory, with: true)
+      if isFirst, !context.connections.memory.request(bytes, in: .pages, for: .task(id)) {
         let (now, limits): (UInt64, Limits) = (context.monotonicMilliseconds, context.limits)
         return context.connections.memory.wait(for: bytes, in: .pages, as: .task(id), now: now, limits)
       }
-      reserved = context.connections.memory.takeGrant(in: .pages, for: .task(id))
-      guard reserved != 0 else { return finish(OperationResult(.overloaded), &context) }
+      guard context.connections.memory.takeGrant(in: .pages, for: .task(id), into: &reservation) else {
+        return finish(OperationResult(.overloaded), &context)
+      }
     }
     handle(reader.resume(self, &context), &context)
   }
@@ -103,7 +106,7 @@ final class FrameListingTask: RangeClient {
   }
 
   private func finish(_ result: OperationResult, _ context: inout some TaskHost) {
-    context.connections.memory.adjust(.pages, by: -(reserved ?? 0))
+    context.connections.memory.release(&reservation)
     context.tasks.remove(id)
     context.finish(replyTo, result, pin: .none)
   }

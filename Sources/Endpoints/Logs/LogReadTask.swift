@@ -155,8 +155,7 @@ final class LogReadTask: HTTPTask, RequestTask {
         return finish(result, pin: body.pin, &context)
       }
       result.value = page.body(form)
-      context.connections.collectedBytes += result.value.count
-      return finish(result, pin: .counted, &context)
+      return finish(result, pin: context.connections.memory.adopt(result.value), &context)
     }
     // Many clients may read the same large page.
     var key = page.key(form, in: partition)
@@ -206,7 +205,7 @@ final class LogReadTask: HTTPTask, RequestTask {
     guard let stream else {
       if awaitsMemory, !takePage(&context) { return }
       guard let client = context.connections.find(connection), client.pointee.state == .open else {
-        releaseReservation(&context)
+        context.connections.memory.release(&reservation)
         return context.tasks.remove(id)
       }
       // A client that hangs up while it waits is released in time, but this one did so before.

@@ -265,9 +265,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
     // A value of another core's or node's is copied.
     result.isInLog = given.isInLog && isHere
     let count = result.value.count
-    guard result.isInLog || context.connections.collectedBytes + count <= context.limits.collectedBytes else {
-      return false
-    }
+    guard result.isInLog || count <= context.connections.memory.capacity else { return false }
     let start = snapshot.bareRecords.last!.withUnsafeBytes { bare in
       let bare = RecordView(bare.baseAddress!)
       let head = RecordHead(

@@ -110,6 +110,7 @@ final class BatchResponse: RequestTask {
   private var results: BatchResults
   /// Nil once the connection owns it.
   private var block: UnsafeMutableRawBufferPointer?
+  private var reservation: Reservation = Reservation()
 
   init(of batch: BatchTask, _ results: BatchResults) {
     (self.batch, self.results) = (batch, results)
@@ -119,7 +120,7 @@ final class BatchResponse: RequestTask {
   deinit { block?.deallocate() }
 
   func start(_ context: inout some TaskHost) {
-    context.connections.collectedBytes += results.responseCount
+    context.connections.memory.use(results.responseCount, of: &reservation)
     context.tasks.add(self)
     context.state.batchResponses.append(id)
     if context.state.batchResponses.count == 1 { context.tasks.wake(id) }
@@ -133,7 +134,8 @@ final class BatchResponse: RequestTask {
     var result: OperationResult = OperationResult(status: .ok)
     result.contentType = results.contentType
     result.value = UnsafeRawBufferPointer(block.take()!)
-    batch.finish(block: result, in: batch.reservation!.pool, &context)
+    context.connections.memory.release(&reservation)
+    batch.finish(block: result, &context)
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {

@@ -6,20 +6,16 @@ final class BatchTask: HTTPTask, RequestTask {
   /// Until `start`.
   private var request: BatchRequest?
   private var isAtomic: Bool = false
-  /// Its bytes are counted in `Connections.collectedBytes`.
   private var results: BatchResults = BatchResults(count: 0)
   private let bodyBytes: Int
   /// What `/v1/top` shows of failed operations. Copying their keys would cost too much.
   private var map: RequestTarget = RequestTarget(mapOf: nil)
   /// Whether its results can be much larger than its body.
   private var readsValues: Bool = false
-  /// `Limits.batchAnswer` and `Limits.collectedBytes`. Reading one from the context copies all limits.
-  private var byteLimits = (response: 0, core: 0)
-  /// Bytes of results that its reservation covers.
-  private var capacity: Int {
-    get { results.reservedBytes }
-    set { results.reservedBytes = newValue }
-  }
+  /// `Limits.batchAnswer`. Reading it from the context copies all limits.
+  private var responseLimit: Int = 0
+  /// Bytes of results that its reservation covers. In the pool of pages, that is the largest response.
+  private var capacity: Int { reservation.pool == .pages ? .max : reservation.granted }
   /// Values beyond that, which stay pinned in their logs until there is memory.
   private var deferred: [PinnedResult] = []
   /// Adds large values in later turns, if there are any.
@@ -39,7 +35,7 @@ final class BatchTask: HTTPTask, RequestTask {
 
   func start(_ context: inout some TaskHost) {
     guard var request = request.take() else { preconditionFailure("a batch starts once") }
-    reservation = (.batches, context.connections.memory.takeGrant(in: .batches, for: .connection(connection)))
+    context.connections.memory.takeGrant(in: .batches, for: .connection(connection), into: &reservation)
     let cost: Int = request.items.count * (TurnBudget.parsingCost + TurnBudget.pendingCost)
     context.turn.inputBudget.charge(cost)
     entry.connection.pointee.isBulk = cost > TurnBudget.stepCost
@@ -57,19 +53,16 @@ final class BatchTask: HTTPTask, RequestTask {
     map = RequestTarget(mapOf: request.keyInCommonMap)
     isAtomic = request.atomic != nil
     results = BatchResults(count: isAtomic ? 0 : request.items.count, isBinary: request.isBinary)
-    byteLimits = (context.limits.batchAnswer, context.limits.collectedBytes)
+    responseLimit = context.limits.batchAnswer
     if let atomic = request.atomic { request.items = [BatchRequest.Item(operation: atomic)] }
     guard !request.items.isEmpty else {
       respond(results.finish(context.configuration), &context)
       return 0
     }
-    let granted: Int = reservation!.bytes
-    capacity = readsValues ? granted : min(granted, CoreLedger.overhead(ofBatch: bodyBytes))
-    context.connections.memory.adjust(.batches, by: capacity - granted)
-    reservation = (.batches, capacity)
+    if !readsValues { context.connections.memory.shrink(&reservation, to: CoreLedger.overhead(ofBatch: bodyBytes)) }
     overloaded = (0..<context.shard.coreCount).filter { $0 != context.index && context.shard.isOverloaded($0) }
     let next: Int = request.items.withUnsafeBufferPointer { submit($0, from: 0, &context) }
-    if next < request.items.count { results.reserveCapacity(limit: byteLimits.response) }
+    if next < request.items.count { results.reserveCapacity(limit: responseLimit) }
     return next
   }
 
@@ -78,7 +71,9 @@ final class BatchTask: HTTPTask, RequestTask {
     let budget: Int = context.configuration.turnBudget
     let slice: Range<Int> = start..<min(items.count, start + BatchRequest.sliceCount(&context))
     let hashes: [UInt64] = slice.map { items[$0].operation.key.hash }
-    let (fastLimit, lastByte): (Int, Int) = (min(byteLimits.response, capacity), results.byteCount + budget)
+    let fastLimit: Int = min(responseLimit, capacity, results.byteCount + spareBytes(&context))
+    let lastByte: Int = results.byteCount + budget
+    defer { countResults(&context) }
     let client: UnsafeMutablePointer<Connection>? = context.connections.find(connection)
     for index in slice {
       if (index - start) % Self.groupSize == 0 {
@@ -149,8 +144,10 @@ final class BatchTask: HTTPTask, RequestTask {
     if result.status.isServerError {
       context.recordFailure(result, on: map, inBatchOf: connection, since: entry.started)
     }
-    switch results.collect(result, at: index, limits: byteLimits, &context) {
-    case .added: break
+    let progress: BatchResults.Progress = results.collect(
+      result, at: index, reserved: capacity, limit: responseLimit, spare: spareBytes(&context))
+    switch progress {
+    case .added: countResults(&context)
     case .complete: complete(&context)
     case .needsMemory:
       if mayDefer, mustDefer(result, &context) { return false }
@@ -158,6 +155,16 @@ final class BatchTask: HTTPTask, RequestTask {
       add(fits ? result : OperationResult(.overloaded), index, &context)
     }
     return true
+  }
+
+  /// Bytes by which the results may grow before this core's buffers reach their limit.
+  private func spareBytes(_ context: inout some TaskHost) -> Int {
+    context.connections.memory.capacity - (results.byteCount - reservation.used)
+  }
+
+  /// Complete results count as the response instead.
+  private func countResults(_ context: inout some TaskHost) {
+    context.connections.memory.use(results.isComplete ? 0 : results.byteCount, of: &reservation)
   }
 
   /// Whether a value has to wait for memory. Batches that waited for their own pool could deadlock, so this one moves
@@ -174,13 +181,9 @@ final class BatchTask: HTTPTask, RequestTask {
 
   /// Adds the deferred values, or refuses them if the wait has timed out.
   func resume(_ context: inout some TaskHost) {
-    let granted: Int = context.connections.memory.takeGrant(in: .pages, for: .task(id))
-    if granted > 0 {
-      releaseReservation(&context)
-      (reservation, capacity) = ((.pages, granted), .max)
-    }
+    let isGranted: Bool = context.connections.memory.takeGrant(in: .pages, for: .task(id), into: &reservation)
     for pinned in exchange(&deferred, with: []) {
-      if granted > 0 {
+      if isGranted {
         addWithinBudget(pinned, &context)
       } else {
         add(OperationResult(.overloaded), pinned.index, &context)
@@ -194,15 +197,12 @@ final class BatchTask: HTTPTask, RequestTask {
   private func extendReservation(for result: OperationResult, tolerance: Int, _ context: inout some TaskHost) -> Bool {
     let (needed, limit): (Int, Int) = (results.byteCount + result.value.count, context.limits.batchAnswer)
     context.connections.memory.recordBatch(body: bodyBytes, response: limit / 2)
-    let added: Int = needed + needed / 8 - capacity
-    guard context.connections.memory.extend(.batches, by: added, tolerance: tolerance) else { return false }
-    capacity += added
-    reservation = (.batches, capacity)
-    return true
+    return context.connections.memory.extend(&reservation, in: .batches, to: needed + needed / 8, tolerance: tolerance)
   }
 
   /// Responds with all results.
   private func complete(_ context: inout some TaskHost) {
+    countResults(&context)
     guard results.responseCount > Limits.largeValue, results.responseCount > context.configuration.turnBudget else {
       return respond(results.finish(context.configuration), &context)
     }
@@ -222,21 +222,19 @@ extension BatchResults {
 
   /// Adds a result within the limits on memory, unless it needs a larger reservation.
   fileprivate mutating func collect(
-    _ result: OperationResult, at index: Int, limits: (response: Int, core: Int), _ context: inout some TaskHost
+    _ result: OperationResult, at index: Int, reserved: Int, limit: Int, spare: Int
   ) -> Progress {
     // A value is omitted if it would make this response, or all that are being built, too large. The sum of a
     // counter, at most 20 bytes, always fits.
     let before = byteCount
-    let inResponse = limits.response - before
-    let onCore = limits.core - context.connections.collectedBytes
-    let capacity = result.status.isError || result.value.count <= 20 ? Int.max : min(inResponse, onCore)
-    if before &+ result.value.count > reservedBytes, capacity != .max, result.value.count <= capacity {
+    let inResponse = limit - before
+    let capacity = result.status.isError || result.value.count <= 20 ? Int.max : min(inResponse, spare)
+    if before &+ result.value.count > reserved, capacity != .max, result.value.count <= capacity {
       return .needsMemory
     }
     if !add(result, at: index, capacity: capacity) {
-      add(OperationResult(onCore < inResponse ? .overloaded : .batchAnswerTooLarge), at: index)
+      add(OperationResult(spare < inResponse ? .overloaded : .batchAnswerTooLarge), at: index)
     }
-    context.connections.collectedBytes += (isComplete ? 0 : byteCount) - before
     return isComplete ? .complete : .added
   }
 }

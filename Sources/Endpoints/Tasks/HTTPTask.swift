@@ -12,7 +12,7 @@ class HTTPTask {
   /// What its last slow operation waited for.
   final var delay = Delay.none
   /// Memory that is reserved until it finishes. A large response then stays in the pool until it is sent.
-  final var reservation: (pool: BufferPool, bytes: Int)?
+  final var reservation: Reservation = Reservation()
   /// Whether `reservePage` has queued it.
   fileprivate(set) final var awaitsMemory: Bool = false
 
@@ -71,7 +71,7 @@ extension RequestTask where Self: HTTPTask {
 
   /// Reserves memory for a page, unless the task has some. If it returns false, the task resumes later.
   func reservePage(bytes: Int, _ context: inout some TaskHost) -> Bool {
-    guard reservation == nil else { return true }
+    guard reservation.pool == nil else { return true }
     if context.connections.memory.request(bytes, in: .pages, for: .task(id)) { return takePage(&context) }
     suspend(&context)
     let (now, limits): (UInt64, Limits) = (context.monotonicMilliseconds, context.limits)
@@ -82,21 +82,17 @@ extension RequestTask where Self: HTTPTask {
 
   /// Takes the memory that the task has waited for. Without it, or without a client, it finishes and returns false.
   func takePage(_ context: inout some TaskHost) -> Bool {
-    let bytes: Int = context.connections.memory.takeGrant(in: .pages, for: .task(id))
+    let isGranted: Bool = context.connections.memory.takeGrant(in: .pages, for: .task(id), into: &reservation)
     let isAbandoned: Bool = awaitsMemory && context.connections.find(connection) == nil
-    (reservation, awaitsMemory) = ((.pages, bytes), false)
-    if bytes > 0, !isAbandoned { return true }
+    awaitsMemory = false
+    if isGranted, !isAbandoned { return true }
     finish(OperationResult(.overloaded), &context)
     return false
   }
 
-  func releaseReservation(_ context: inout some TaskHost) {
-    if let (pool, bytes) = reservation.take() { context.connections.memory.adjust(pool, by: -bytes) }
-  }
-
   /// Responds, and ends the task.
   func finish(_ result: OperationResult, pin: Pin = .none, _ context: inout some TaskHost) {
-    releaseReservation(&context)
+    context.connections.memory.release(&reservation)
     guard let gap else { return context.respond(entry, result, pin: pin) }
     context.tasks.remove(id)
     var result = result
@@ -113,7 +109,7 @@ extension RequestTask where Self: HTTPTask {
     var result = OperationResult(status: .ok)
     result.contentType = contentType
     result.staleness = staleness
-    guard let pool = reservation?.pool, body.count > Limits.largeValue else {
+    guard reservation.pool != nil, body.count > Limits.largeValue else {
       return body.withUnsafeBytes {
         result.value = $0
         finish(result, &context)
@@ -121,14 +117,12 @@ extension RequestTask where Self: HTTPTask {
     }
     result.value = body.withUnsafeBytes { $0.heapCopy() }
     _ = consume body
-    context.connections.collectedBytes += result.value.count
-    finish(block: result, in: pool, &context)
+    finish(block: result, &context)
   }
 
-  /// Responds with a heap block that counts in `collectedBytes`. It takes its part of the reservation along.
-  func finish(block result: OperationResult, in pool: BufferPool, _ context: inout some TaskHost) {
-    reservation?.bytes -= result.value.count
-    finish(result, pin: Pin(reservedIn: pool), &context)
+  /// Responds with a heap block, which stays in the reservation's pool until it is sent.
+  func finish(block result: OperationResult, _ context: inout some TaskHost) {
+    finish(result, pin: context.connections.memory.adopt(result.value, in: reservation.pool), &context)
   }
 
   func finish(_ failure: SavedFailure, _ context: inout some TaskHost) {

@@ -45,7 +45,7 @@ struct ClientEviction {
   private static func footprint(of connection: UnsafeMutablePointer<Connection>) -> Int {
     let kept: Int = connection.pointee.input.count + connection.pointee.input.slack
     let input: Int = kept + (connection.pointee.body?.pointee.collected.count ?? 0)
-    let reserved: Int = connection.pointee.body?.pointee.reserved ?? connection.pointee.peer?.pointee.reserved ?? 0
+    let reserved: Int = connection.pointee.grantedBytes
     var bytes: Int = (reserved > 0 ? 0 : input) + (connection.pointee.isEncrypted ? tlsBytes : 0)
     if connection.pointee.stream != 0 {
       if !connection.pointee.isResting { bytes += streamBytes }

@@ -113,6 +113,12 @@ package struct Connection {
     }
   }
 
+  /// Bytes that are reserved for the body or frame that is being received.
+  var grantedBytes: Int {
+    if let body { return body.pointee.reservation.granted }
+    return peer?.pointee.reservation.granted ?? 0
+  }
+
   /// False for a client whose heads keep changing, unless one has just become a template; see `Core.learn`.
   @inline(__always) var mayMatchTemplate: Bool { templateMisses < 8 || templateMisses & (templateMisses &- 1) == 0 }
 
@@ -217,7 +223,7 @@ struct ByteQueue {
 }
 
 /// A request whose head is complete and whose body isn't: a copy of the head, and where the body goes.
-struct BodyState {
+struct BodyState: ~Copyable {
   var head: RequestHead
   /// A copy of the head's bytes; `head` is relative to it.
   var headBytes: UnsafeMutableRawPointer
@@ -231,8 +237,8 @@ struct BodyState {
   var remaining: Int
   var decoder = ChunkedDecoder()
   var received = 0
-  /// Bytes that it holds of `BufferPool.bodies`.
-  var reserved: Int = 0
+  /// For `collected`, in `BufferPool.bodies`.
+  var reservation: Reservation = Reservation()
   var isComplete = false
   /// Monotonic nanoseconds when the head came.
   var started: UInt64

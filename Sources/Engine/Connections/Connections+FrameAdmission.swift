@@ -10,18 +10,12 @@ extension Connections {
     _ connection: UnsafeMutablePointer<Connection>, forFrame bytes: UnsafeRawPointer, _ count: Int, _ shard: inout Shard
   ) -> Bool {
     let peer: UnsafeMutablePointer<PeerState> = connection.pointee.peer!
-    guard collectedBytes > memory.limits[.input] || memory.hasWaiters(for: .frames), count >= 8,
-      peer.pointee.reserved == 0,
-      !peer.pointee.isOfNode,
+    guard memory.buffers.bytes > memory.limits[.input] || memory.hasWaiters(for: .frames), count >= 8,
+      peer.pointee.reservation.granted == 0, !peer.pointee.isOfNode,
       case let length = FrameView(bytes).length, length > Limits.largeValue
     else { return false }
     if mustWait(connection, for: length, in: .frames, &shard) { return true }
-    peer.pointee.reserved = memory.takeGrant(in: .frames, for: .connection(connection.pointee.id))
+    memory.takeGrant(in: .frames, for: .connection(connection.pointee.id), into: &peer.pointee.reservation)
     return false
-  }
-
-  @inline(never)
-  mutating func releaseFrame(of peer: UnsafeMutablePointer<PeerState>) {
-    memory.adjust(.frames, by: -exchange(&peer.pointee.reserved, with: 0))
   }
 }

@@ -3,7 +3,7 @@ import Basics
 // The memory that connections hold. See the article on buffers.
 extension Connections {
   /// This core's part of the transit account.
-  var transitBytes: Int { collectedBytes &+ queuedBytes }
+  var transitBytes: Int { memory.buffers.bytes &+ queuedBytes }
 
   /// Whether so much has changed that the ledger must know before the next periodic report.
   @inline(__always) func isReportDue(_ store: borrowing Store) -> Bool {
@@ -27,7 +27,7 @@ extension Connections {
   /// Updates `inputBytes` after a connection's input has changed. An incomplete frame counts as in transit.
   @inline(never)
   mutating func countInput(_ connection: UnsafeMutablePointer<Connection>) {
-    var bytes: Int = max(0, connection.pointee.input.count - (connection.pointee.peer?.pointee.counted ?? 0))
+    var bytes: Int = max(0, connection.pointee.input.count - (connection.pointee.peer?.pointee.reservation.used ?? 0))
     if connection.pointee.client == .http {
       bytes += connection.pointee.input.slack + (connection.pointee.body?.pointee.collected.slack ?? 0)
     }
@@ -42,8 +42,13 @@ extension Connections {
 
   /// Whether the node may keep another buffer of this size. Small ones have other bounds, and the last large one may
   /// exceed the limit.
-  func admits(_ count: Int, _ limits: borrowing Limits) -> Bool {
-    collectedBytes + count <= limits.collectedBytes && (count <= Limits.largeValue || isBelow(percent: 100))
+  func admits(_ count: Int) -> Bool {
+    count <= memory.capacity && (count <= Limits.largeValue || isBelow(percent: 100))
+  }
+
+  /// Whether a response of this size may be built in memory. Small ones always may: `Limits.unsentBytes` bounds them.
+  func hasCapacity(forResponse count: Int) -> Bool {
+    count <= Limits.largeValue || memory.capacity > 0 && isBelow(percent: 100)
   }
 
   /// Whether the node holds less than this part of its limit.
@@ -75,9 +80,10 @@ extension Connections {
     }
     guard connection.pointee.output.isEmpty, connection.pointee.output.gaps == 0, !connection.pointee.isBlocked
     else { return nil }
-    let reserved = connection.pointee.body?.pointee.reserved ?? connection.pointee.peer?.pointee.reserved ?? 0
     let collected = connection.pointee.body?.pointee.collected.count ?? connection.pointee.input.count
-    guard connection.pointee.phase != .idle, max(reserved, collected) > Limits.smallBody else { return nil }
+    guard connection.pointee.phase != .idle, max(connection.pointee.grantedBytes, collected) > Limits.smallBody else {
+      return nil
+    }
     return max(connection.pointee.activity, connection.pointee.phaseStart)
   }
 }

@@ -105,17 +105,10 @@ extension Connections {
     case .page: shard.pages.give(chunk.pointee.tail)
     case .frameRest: shard.pages.give(chunk.pointee.tail.map { $0 - FrameLayout.headCount })
     case .counted:
-      uncount(chunk.pointee.tailCount, chunk.pointee.pin)
-      chunk.pointee.tail?.deallocate()
+      memory.free(UnsafeRawBufferPointer(start: chunk.pointee.tail, count: chunk.pointee.tailCount), chunk.pointee.pin)
     case .frame: releasedFrames.append(chunk.pointee.frame!)
     case .shared: release(shared: chunk.pointee.pin)
     }
-  }
-
-  @inline(never)
-  private mutating func uncount(_ bytes: Int, _ pin: Pin) {
-    collectedBytes -= bytes
-    if let pool = pin.pool { memory.adjust(pool, by: -bytes) }
   }
 
   /// Releases a value that won't be sent.
@@ -125,9 +118,7 @@ extension Connections {
     case .none: break
     case .segment: shard.unpin(pin)
     case .heap: value.baseAddress?.deallocate()
-    case .counted:
-      uncount(value.count, pin)
-      value.baseAddress?.deallocate()
+    case .counted: memory.free(value, pin)
     case .shared: release(shared: pin)
     case .page, .frame, .frameRest, .interleaved: preconditionFailure("output is never the value of a result")
     }
@@ -148,8 +139,8 @@ extension Connections {
   {
     if pin.kind != .none { return (value, pin) }
     if isInLog { return (value, shard.pin(value)) }
-    collectedBytes += value.count
-    return (value.heapCopy(), .counted)
+    let copy: UnsafeRawBufferPointer = value.heapCopy()
+    return (copy, memory.adopt(copy))
   }
 
   /// Ends the sending half, and discards what the client still sends for a while. Closing with unread input would

@@ -34,8 +34,6 @@ package struct Connections: ~Copyable {
   package var keyRates: KeyRateMeter = KeyRateMeter()
   /// When connections are next checked for timeouts (monotonic milliseconds).
   var nextSweep = UInt64.max
-  /// Bytes of bodies being collected in memory, over all connections.
-  package var collectedBytes = 0
   /// Bytes of jobs and queued operations, as of the last turn.
   var queuedBytes: Int = 0
   /// Bytes of unparsed input.

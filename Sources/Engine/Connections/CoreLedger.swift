@@ -36,6 +36,7 @@ package struct CoreLedger {
   /// The most that one body reserves, so that a few slow uploads cannot block all others.
   let largestBodyClaim: Int
 
+  var buffers: BufferTotal
   /// What the ledger knows of this core.
   private(set) var reported: MemoryUsage = MemoryUsage()
   /// Its limits as of that report.
@@ -44,7 +45,8 @@ package struct CoreLedger {
   /// Smaller changes of the transit account are not reported, so that ordinary requests take no lock.
   static var granularity: Int { 64 << 10 }
 
-  init(_ plan: BudgetPlan, core: Int = 0, shared: (any SharedLedger)? = nil) {
+  init(_ plan: BudgetPlan, core: Int = 0, shared: (any SharedLedger)? = nil, bufferLimit: Int = .max) {
+    buffers = BufferTotal(limit: bufferLimit)
     self.core = core
     self.shared = shared
     local = MemoryLedger(plan)
@@ -110,22 +112,22 @@ package struct CoreLedger {
     (waiting[pool.rawValue][index].expiry, nextExpiry) = (expiry, min(nextExpiry, expiry))
   }
 
-  /// Returns the bytes that were just reserved for an owner, who releases them with `adjust`; 0 if there are none.
-  package mutating func takeGrant(in pool: BufferPool, for owner: Owner) -> Int {
+  /// Returns the bytes that were just granted to an owner, for its `Reservation`; 0 if there are none.
+  mutating func takeGrant(in pool: BufferPool, for owner: Owner) -> Int {
     guard let held = grant, held.owner == owner, held.pool == pool else { return 0 }
     grant = nil
     return held.bytes
   }
 
-  /// Changes a reservation regardless of the limit.
-  package mutating func adjust(_ pool: BufferPool, by bytes: Int) {
+  /// Changes a pool's total regardless of its limit.
+  mutating func adjust(_ pool: BufferPool, by bytes: Int) {
     guard bytes != 0 else { return }
     update { $0.adjust(pool, by: bytes) }
     if bytes < 0, deadline != .max { deadline = 0 }
   }
 
-  /// Enlarges a reservation that was too small, unless the pool exceeds its limit by more than `tolerance` bytes.
-  package mutating func extend(_ pool: BufferPool, by bytes: Int, tolerance: Int) -> Bool {
+  /// Adds to a pool's total, unless that exceeds its limit by more than `tolerance` bytes.
+  mutating func extend(_ pool: BufferPool, by bytes: Int, tolerance: Int) -> Bool {
     var fits: Bool = false
     update {
       fits = $0.excess(of: pool) <= tolerance
@@ -211,12 +213,4 @@ extension Connections {
     (connection.pointee.isQueued, connection.pointee.isBlocked) = (false, false)
     blocked.append(connection.pointee.id.index)
   }
-}
-
-extension Pin {
-  /// A `counted` value whose bytes are also reserved in a pool.
-  package init(reservedIn pool: BufferPool) { self.init(kind: .counted, core: 0, segment: UInt32(pool.rawValue + 1)) }
-
-  /// The pool of a `counted` value.
-  var pool: BufferPool? { BufferPool(rawValue: Int(segment) - 1) }
 }

@@ -8,7 +8,7 @@ import Wire
 /// A REQUEST's operations are executed here or sent to the cores that own their keys; the answers of those come in any
 /// order. `pending` has the requests, oldest first, that wait for other cores, so that it is known up to which id
 /// everything has been applied.
-struct PeerState {
+struct PeerState: ~Copyable {
   /// What the checksums of received and of sent frames are seeded with; `.none` until both sides have greeted.
   var incoming = FrameBinding.none
   var outgoing = FrameBinding.none
@@ -81,10 +81,8 @@ struct PeerState {
   var pageChunk: UnsafeMutablePointer<Chunk>?
   var page: UnsafeMutableRawPointer?
   static var pageCount: Int { ReplicationPeer.frameCount }
-  /// Bytes of `input` that are counted in `Connections.collectedBytes`.
-  var counted = 0
-  /// Bytes of `BufferPool.frames` that its incomplete frame holds.
-  var reserved = 0
+  /// For its incomplete frame, in `BufferPool.frames`.
+  var reservation: Reservation = Reservation()
   var window = FrameWindow()
 
   /// Whether the connection is between two nodes.
@@ -187,7 +185,7 @@ struct LongValue {
   /// The extent that the value is received into; nil when it is only skipped, because `problem` says why.
   var staged: StagedValue?
   /// A value that isn't stored as it is waits in a block of its own, `filled` bytes so far.
-  var collected: UnsafeMutableRawPointer?
+  var collected: UnsafeMutableRawBufferPointer?
   var filled = 0
   var problem: Problem?
   var remaining: Int

@@ -2,7 +2,7 @@ import Basics
 import Wire
 
 /// Reference-counted heap buffers, so that all clients of a core that are sent the same large bytes share one copy.
-/// Each buffer counts once in `Connections.collectedBytes`.
+/// Each buffer counts once in the transit account.
 package struct SharedBuffers: ~Copyable {
   /// Identifies the contents of a buffer: the record that it was made from, and whatever else its bytes depend on.
   package struct Key: Hashable {
@@ -33,6 +33,8 @@ package struct SharedBuffers: ~Copyable {
   private struct Entry {
     let key: Key
     let bytes: UnsafeRawBufferPointer
+    /// From `CoreLedger.adopt`.
+    let pin: Pin
     var references = 1
   }
 
@@ -44,6 +46,8 @@ package struct SharedBuffers: ~Copyable {
     for entry in entries.values { entry.bytes.deallocate() }
   }
 
+  func contains(_ key: Key) -> Bool { ids[key] != nil }
+
   /// Another reference to the buffer with this key; nil if there is none.
   package mutating func retain(_ key: Key) -> Reference? {
     guard let id = ids[key] else { return nil }
@@ -51,45 +55,40 @@ package struct SharedBuffers: ~Copyable {
     return Reference(bytes: entries[id]!.bytes, pin: Pin(kind: .shared, core: 0, segment: id))
   }
 
-  fileprivate mutating func insert(_ key: Key, _ bytes: UnsafeRawBufferPointer) -> Reference {
+  fileprivate mutating func insert(_ key: Key, _ bytes: UnsafeRawBufferPointer, _ pin: Pin) -> Reference {
     repeat { lastID &+= 1 } while entries[lastID] != nil
-    entries[lastID] = Entry(key: key, bytes: bytes)
+    entries[lastID] = Entry(key: key, bytes: bytes, pin: pin)
     ids[key] = lastID
     return Reference(bytes: bytes, pin: Pin(kind: .shared, core: 0, segment: lastID))
   }
 
-  /// Returns the number of bytes that were freed.
-  fileprivate mutating func release(_ id: UInt32, _ memory: inout CoreLedger) -> Int {
+  fileprivate mutating func release(_ id: UInt32, _ memory: inout CoreLedger) {
     entries[id]!.references -= 1
-    guard let entry = entries[id], entry.references == 0 else { return 0 }
+    guard let entry = entries[id], entry.references == 0 else { return }
     entries[id] = nil
     ids[entry.key] = nil
-    if let pool = entry.key.pool { memory.adjust(pool, by: -entry.bytes.count) }
-    entry.bytes.deallocate()
-    return entry.bytes.count
+    memory.free(entry.bytes, entry.pin)
   }
 }
 
 extension Connections {
   /// Takes over a heap block that isn't counted yet. It is freed at once if a buffer with this key exists.
   package mutating func share(_ block: UnsafeRawBufferPointer, as key: SharedBuffers.Key) -> SharedBuffers.Reference {
-    if let existing = shared.retain(key) {
-      block.deallocate()
-      return existing
-    }
-    collectedBytes += block.count
-    if let pool = key.pool { memory.adjust(pool, by: block.count) }
-    return shared.insert(key, block)
+    share(block, counted: memory.adopt(block, in: key.pool), as: key)
+  }
+
+  /// The same for a block that the ledger has adopted or allocated.
+  mutating func share(_ block: UnsafeRawBufferPointer, counted pin: Pin, as key: SharedBuffers.Key)
+    -> SharedBuffers.Reference
+  {
+    guard let existing: SharedBuffers.Reference = shared.retain(key) else { return shared.insert(key, block, pin) }
+    memory.free(block, pin)
+    return existing
   }
 
   /// Ends one reference to a shared buffer.
   @inline(never)
-  mutating func release(shared pin: Pin) { collectedBytes -= shared.release(pin.segment, &memory) }
-
-  /// Whether a response of this size may be built in memory. Small ones always may: `Limits.unsentBytes` bounds them.
-  func hasCapacity(forResponse count: Int, limit: Int) -> Bool {
-    count <= Limits.largeValue || collectedBytes < limit && isBelow(percent: 100)
-  }
+  mutating func release(shared pin: Pin) { shared.release(pin.segment, &memory) }
 }
 
 extension UnsafeRawBufferPointer {

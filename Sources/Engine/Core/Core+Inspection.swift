@@ -9,7 +9,7 @@ extension Core {
   package var registeredTasks: [any RequestTask] { Array(tasks.all.values) }
   /// Whether all reservations and all bytes in transit have been returned.
   package var holdsNoBuffers: Bool {
-    connections.collectedBytes == 0 && connections.inputBytes == 0 && connections.memory.inspect(\.isEmpty)
+    connections.memory.buffers.bytes == 0 && connections.inputBytes == 0 && connections.memory.inspect(\.isEmpty)
   }
   /// The number of keys on this core.
   package var keyCount: Int { shard.store.count }

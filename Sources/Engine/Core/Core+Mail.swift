@@ -194,10 +194,9 @@ extension Core {
     }
     var pin: Pin = reply.pin
     if reply.isShared {
-      pin = connections.share(mailed: &result, limit: limits.collectedBytes)
+      pin = connections.share(mailed: &result)
     } else if pin.kind == .heap {
-      pin = Pin(kind: .counted, core: 0, segment: 0)
-      connections.collectedBytes += result.value.count
+      pin = connections.memory.adopt(result.value)
     }
     finish(reply.target, result, pin: pin)
   }

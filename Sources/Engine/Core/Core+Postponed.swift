@@ -83,13 +83,8 @@ extension Core {
     // They are older than all others, so they have a budget of their own.
     let budget: TurnBudget = exchange(&shard.turn.budget, with: TurnBudget(size: shard.configuration.turnBudget))
     defer { shard.turn.budget = budget }
-    for operation in operations.queue.takeDue(operations.postponed, now: monotonic) {
-      connections.collectedBytes -= operation.valueCount
-      if retry(operation) {
-        connections.collectedBytes += operation.valueCount
-      } else {
-        operation.deallocate()
-      }
+    for operation in operations.queue.takeDue(operations.postponed, now: monotonic) where !retry(operation) {
+      operation.deallocate()
     }
   }
 

@@ -44,7 +44,9 @@ package struct Core: ~Copyable {
     journal = ShardJournal(shard)
     connections = Connections(
       capacity: configuration.limits.connections + 1024,
-      memory: CoreLedger(configuration.plan, core: configuration.index, shared: configuration.ledger))
+      memory: CoreLedger(
+        configuration.plan, core: configuration.index, shared: configuration.ledger,
+        bufferLimit: configuration.limits.collectedBytes))
     connections.access = AccessState(configuration.access)
     frames = FrameBatch(frame: configuration.limits.frame)
   }

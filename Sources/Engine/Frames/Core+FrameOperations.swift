@@ -238,7 +238,7 @@ extension Core {
     if operation.pointee.isStaged, Operation.needsTask(operation) { shard.discard(operation.pointee.staged!) }
     if operation.pointee.kind == .get { result.wrapInRecord(operation.pointee.key, &shard.turn.scratch) }
     if result.isCopiedRead(operation.pointee.kind, pin: .none),
-      !connections.hasCapacity(forResponse: result.value.count, limit: limits.collectedBytes)
+      !connections.hasCapacity(forResponse: result.value.count)
     {
       result = OperationResult(.overloaded)
     }
@@ -331,7 +331,7 @@ extension Core {
       return connections.release(pin, of: result.value, &shard)
     }
     if result.isCopiedRead(element.kind, pin: pin),
-      !connections.hasCapacity(forResponse: result.value.count, limit: limits.collectedBytes)
+      !connections.hasCapacity(forResponse: result.value.count)
     {
       connections.release(pin, of: result.value, &shard)
       return finishFrame(id, request: number, element, OperationResult(.overloaded), pin: .none)

@@ -12,8 +12,7 @@ extension Core {
       abandonLongRecord(connection, peer)
       peer.pointee.switchValues(nil)
     }
-    connections.collectedBytes -= peer.pointee.counted
-    connections.releaseFrame(of: peer)
+    connections.memory.release(&peer.pointee.reservation)
     connections.windows.close(peer.pointee.window)
     if peer.pointee.isNode, let place = frames.fromNodes.firstIndex(of: connection.pointee.id) {
       frames.fromNodes.remove(at: place)
@@ -141,11 +140,10 @@ extension Core {
   ) {
     // `InputThrottle` bounds the input of blocked connections.
     let kept = connection.pointee.isBlocked ? 0 : connection.pointee.input.count
-    guard kept != peer.pointee.counted else { return }
-    connections.collectedBytes += kept - peer.pointee.counted
-    peer.pointee.counted = kept
+    guard kept != peer.pointee.reservation.used else { return }
+    connections.memory.use(kept, of: &peer.pointee.reservation)
     if peer.pointee.isOfNode { return }
-    if connections.collectedBytes > limits.collectedBytes && isTaking(connection) && !connection.pointee.isBlocked {
+    if connections.memory.capacity < 0 && isTaking(connection) && !connection.pointee.isBlocked {
       refuse(connection, .overloaded)
     }
   }
@@ -198,7 +196,7 @@ extension Core {
       let isDone = receive(frame, connection, peer)
       if !isTaking(connection) { return count }
       guard isDone else { break }
-      if peer.pointee.reserved > 0 { connections.releaseFrame(of: peer) }
+      if peer.pointee.reservation.granted > 0 { connections.memory.releaseGrant(of: &peer.pointee.reservation) }
       used &+= frame.length
     }
     connections.enter(connection, peer.pointee.isInValue ? .body : .idle, &shard)

@@ -160,7 +160,7 @@ extension Core {
     }
     // Pages have reserved their memory.
     if reply.length > Limits.largeValue, [.get, .pointerGet, .takeMessages, .readGroups].contains(answer.pointee.kind),
-      !connections.admits(reply.length, limits)
+      !connections.admits(reply.length)
     {
       complete(entry.token, OperationResult(answer.pointee.kind.isWrite ? .resultDropped : .overloaded))
       return true
@@ -276,18 +276,15 @@ extension Core {
       token: token, status: Status(rawValue: UInt16(reply.status)),
       staleness: Staleness(rawValue: reply.staleness) ?? .replica,
       revision: reply.revision, prefix: prefix, block: nil, lead: 0, count: count)
-    if let answer = operations.postponed.find(token),
-      connections.admits(start + count, limits)
-    {
+    if let answer = operations.postponed.find(token), connections.admits(start + count) {
       // Of a page, the record is only the wrapping.
       let kind = answer.pointee.kind
       let isRecord: Bool = kind == .get && value.status == .ok && answer.pointee.target.reply.wantsRecord
       value.lead = kind.isWrite || isRecord ? start : 0
-      value.block = .allocate(byteCount: max(1, value.lead + count), alignment: 16)
+      value.block = connections.memory.allocate(value.lead + count).baseAddress
       if value.lead > 0 {
         prefix.withUnsafeBytes { value.block!.copyMemory(from: $0.baseAddress!, byteCount: start) }
       }
-      connections.collectedBytes += value.lead + count
     }
     link.pointee.value = value
   }
@@ -326,15 +323,14 @@ extension Core {
     value.prefix.withUnsafeBytes { prefix in
       let record = RecordView(prefix.baseAddress!)
       guard record.checksum == RecordLayout.checksum(record.base, valueStart: prefix.count, valueHash: hash) else {
-        connections.collectedBytes -= total
-        block.deallocate()
+        connections.memory.free(UnsafeRawBufferPointer(start: block, count: total))
         return refuse(connection, .badChecksum)
       }
       var result = OperationResult(status: value.status)
       result.hasRevision = value.revision != FrameRevision.absent
       result.revision = value.revision
       result.value = UnsafeRawBufferPointer(start: block, count: total)
-      let pin = Pin(kind: .counted, core: 0, segment: 0)
+      let pin: Pin = .counted
       guard let answer = operations.postponed.find(value.token) else {
         return connections.release(pin, of: result.value, &shard)
       }
@@ -352,8 +348,7 @@ extension Core {
       if keyspace.maps.hasCaches { keepCopy(prefix, whole, answer) }
       // Many clients may ask for the same value at once, as long polls do.
       let key = SharedBuffers.Key(revision: value.revision, variant: [hash, UInt64(record.checksum), UInt64(total)])
-      connections.collectedBytes -= total
-      let shared = connections.share(result.value, as: key)
+      let shared = connections.share(result.value, counted: pin, as: key)
       result.value = shared.bytes
       complete(value.token, result, pin: shared.pin)
     }
@@ -364,8 +359,7 @@ extension Core {
     link.pointee.value = nil
     _ = value.hash.finish()
     if let block = value.block {
-      connections.collectedBytes -= value.lead + value.count
-      block.deallocate()
+      connections.memory.free(UnsafeRawBufferPointer(start: block, count: value.lead + value.count))
     }
     complete(value.token, linkLost(value.token))
   }

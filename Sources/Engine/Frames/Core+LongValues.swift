@@ -52,11 +52,10 @@ extension Core {
   }
 
   /// Memory for a value that an edit reads, or that waits for eviction.
-  private mutating func collect(_ count: Int, atMost limit: Int) throws(Problem) -> UnsafeMutableRawPointer {
+  private mutating func collect(_ count: Int, atMost limit: Int) throws(Problem) -> UnsafeMutableRawBufferPointer {
     guard count <= limit else { throw .editTooLarge }
-    guard connections.admits(count, limits) else { throw .overloaded }
-    connections.collectedBytes += count
-    return .allocate(byteCount: count, alignment: 16)
+    guard connections.admits(count) else { throw .overloaded }
+    return connections.memory.allocate(count)
   }
 
   /// Takes bytes of the value and returns how many.
@@ -68,7 +67,7 @@ extension Core {
     let used = min(count, long.pointee.remaining)
     if long.pointee.staged != nil {
       long.pointee.staged!.take(bytes, used)
-    } else if let collected = long.pointee.collected {
+    } else if let collected = long.pointee.collected?.baseAddress {
       (collected + long.pointee.filled).copyMemory(from: bytes, byteCount: used)
       long.pointee.filled += used
     }
@@ -87,7 +86,7 @@ extension Core {
     let frame = FrameView(long.pointee.frame)
     let view = OperationView(frame.base + FrameLayout.headCount)
     let record = view.record
-    let collected = UnsafeRawBufferPointer(start: long.pointee.collected, count: long.pointee.filled)
+    let collected = UnsafeRawBufferPointer(start: long.pointee.collected?.baseAddress, count: long.pointee.filled)
     if long.pointee.problem == nil {
       let hash = long.pointee.staged?.valueHash ?? xxh3(collected.baseAddress, count: collected.count, seed: 0)
       guard record.checksum == RecordLayout.checksum(record.base, valueStart: record.valueStart, valueHash: hash)
@@ -146,11 +145,7 @@ extension Core {
     guard let long = peer.pointee.long else { return }
     peer.pointee.long = nil
     if let staged = long.pointee.staged { connections.discard(staged, of: connection, &shard) }
-    if let collected = long.pointee.collected {
-      let record = OperationView(long.pointee.frame + FrameLayout.headCount).record
-      connections.collectedBytes -= record.length - record.valueStart
-      collected.deallocate()
-    }
+    if let collected = long.pointee.collected { connections.memory.free(UnsafeRawBufferPointer(collected)) }
     long.pointee.frame.deallocate()
     long.deinitialize(count: 1)
     long.deallocate()

@@ -29,16 +29,22 @@ extension Connections {
     _ connection: UnsafeMutablePointer<Connection>, _ body: UnsafeMutablePointer<BodyState>, _ count: Int,
     _ endpoints: EndpointTable, _ shard: inout Shard
   ) -> Bool {
-    let request: Request = (
-      UnsafePointer(body.pointer(to: \.head)!),
-      UnsafePointer(body.pointee.headBytes.assumingMemoryBound(to: UInt8.self))
-    )
+    let bytes: UnsafePointer<UInt8> = UnsafePointer(body.pointee.headBytes.assumingMemoryBound(to: UInt8.self))
+    let head: RequestHead = body.pointee.head
+    return withUnsafePointer(to: head) { mustWait(connection, request: ($0, bytes), body, count, endpoints, &shard) }
+  }
+
+  private mutating func mustWait(
+    _ connection: UnsafeMutablePointer<Connection>, request: Request, _ body: UnsafeMutablePointer<BodyState>,
+    _ count: Int, _ endpoints: EndpointTable, _ shard: inout Shard
+  ) -> Bool {
     let isChunked: Bool = body.pointee.head.chunked
     let length: Int = isChunked ? body.pointee.received + count : body.pointee.head.contentLength
-    if length > Limits.largeValue, body.pointee.reserved == 0, body.pointee.staged == nil || shard.partitions.isEmpty {
+    let isStored: Bool = body.pointee.staged != nil && !shard.partitions.isEmpty
+    if length > Limits.largeValue, body.pointee.reservation.granted == 0, !isStored {
       let bytes: Int = min(isChunked ? min(body.pointee.limit.bytes, 1 << 20) : length, memory.largestBodyClaim)
       if mustWait(connection, request: request, for: bytes, in: .bodies, &shard) { return true }
-      body.pointee.reserved = memory.takeGrant(in: .bodies, for: .connection(connection.pointee.id))
+      memory.takeGrant(in: .bodies, for: .connection(connection.pointee.id), into: &body.pointee.reservation)
     }
     return (isChunked || count >= body.pointee.remaining)
       && endpoints.isBatch(request.head, request.bytes)

@@ -28,7 +28,7 @@ extension Core {
       to: BodyState(
         head: head.pointee, headBytes: headBytes, staged: plan.staged, limit: plan.limit,
         remaining: head.pointee.chunked ? 0 : head.pointee.contentLength, started: monotonic))
-    body.pointee.reserved = connections.memory.takeGrant(in: .bodies, for: .connection(connection.pointee.id))
+    connections.memory.takeGrant(in: .bodies, for: .connection(connection.pointee.id), into: &body.pointee.reservation)
     connection.pointee.body = body
     connections.enter(connection, .body, &shard)
     if head.pointee.expectContinue { writeContinue(connection) }
@@ -104,9 +104,9 @@ extension Core {
       }
       body.pointee.staged!.take(bytes, count)
     } else {
-      guard connections.collectedBytes + count <= limits.collectedBytes else { throw .overloaded }
-      connections.collectedBytes += count
+      guard count <= connections.memory.capacity else { throw .overloaded }
       body.pointee.collected.append(bytes, count)
+      connections.memory.use(body.pointee.collected.count, of: &body.pointee.reservation)
     }
   }
 
@@ -146,8 +146,7 @@ extension Core {
   private mutating func free(
     _ body: UnsafeMutablePointer<BodyState>, of connection: UnsafeMutablePointer<Connection>
   ) {
-    connections.collectedBytes -= body.pointee.collected.count
-    connections.memory.adjust(.bodies, by: -body.pointee.reserved)
+    connections.memory.release(&body.pointee.reservation)
     body.pointee.collected.removeAll()
     if let staged = body.pointee.staged { connections.discard(staged, of: connection, &shard) }
     body.pointee.headBytes.deallocate()

@@ -20,8 +20,6 @@ package struct BatchResults {
   private var text = [UInt8(ascii: "[")]
   /// By index, with the comma.
   private var ranges: [Range<Int>]
-  /// Bytes that its owner has reserved for it.
-  package var reservedBytes: Int = 0
   private var added = 0
   private var isInOrder = true
   /// The size that a byte of a value is assumed to have in JSON. After one value was encoded in vain, it is the worst

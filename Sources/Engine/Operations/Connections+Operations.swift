@@ -17,12 +17,12 @@ extension Connections {
   /// Whether there is memory for the result of an operation that `copiesValue`. A write cannot be refused afterwards.
   @inline(never)
   func admitsCopy(for operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Bool {
-    let (key, limit): (KeyRef, Int) = (operation.pointee.key, shard.configuration.limits.collectedBytes)
+    let key: KeyRef = operation.pointee.key
     guard operation.pointee.kind.concernsGroup else {
-      return hasCapacity(forResponse: shard.store.peek(key)?.value.count ?? 0, limit: limit)
+      return hasCapacity(forResponse: shard.store.peek(key)?.value.count ?? 0)
     }
     // Dead letters are copies, so the log's size says nothing about theirs.
-    return hasCapacity(forResponse: .max, limit: limit)
+    return hasCapacity(forResponse: .max)
       || shard.store.messageLog(key.name, in: key.partition)?.pointee.bytes ?? 0 <= Limits.largeValue
         && shard.store.groups(of: key).allSatisfy { $0.state.letterEnd == 0 }
   }

@@ -21,7 +21,7 @@ extension Core {
       operations.queue.count < limits.heldOperations, operations.postponed.count < limits.waitingAnswers
     else { return false }
     if let staged = operation.pointee.staged {
-      return connections.collectedBytes + staged.value.count <= limits.collectedBytes
+      return operations.queue.valueBytes + staged.value.count <= connections.memory.capacity
     }
     return operations.queue.bytes + operation.pointee.body.count + operation.pointee.key.keyCount <= limits.linkBytes
       && (operations.queue.bytes < CoreLedger.granularity || connections.isBelow(percent: 100))
@@ -38,7 +38,6 @@ extension Core {
       token: token, partition: operation.pointee.key.partition, isRelayed: operation.pointee.isRelayed,
       bytes: RequestForm(operation).copy())
     if let staged = operation.pointee.staged { waiter.value = .staged(staged) }
-    connections.collectedBytes += waiter.valueCount
     operations.enqueue(waiter, shard)
   }
 
@@ -47,7 +46,8 @@ extension Core {
   mutating func hold(_ frame: UnsafeMutablePointer<LinkFrame>) -> Bool {
     guard let attempt = frame.pointee.again, let answer = operations.postponed.find(attempt.token) else { return false }
     let count = frame.pointee.valueCount
-    guard operations.queue.count < limits.heldOperations, connections.collectedBytes + count <= limits.collectedBytes
+    guard operations.queue.count < limits.heldOperations,
+      operations.queue.valueBytes + count <= connections.memory.capacity
     else {
       complete(attempt.token, OperationResult(.ownerMoved))
       return false
@@ -67,7 +67,6 @@ extension Core {
     frame.pointee.block = nil
     shard.metrics.count(.held)
     operations.postponed.change(attempt.token, .owner, OperationResult(.ownerMoved))
-    connections.collectedBytes += count
     operations.enqueue(waiter, shard)
     return true
   }

@@ -34,16 +34,16 @@ extension Connections {
   /// Takes over the value of a read that another core relayed, a heap block. If a new buffer would exceed the limit,
   /// the result becomes a refusal.
   @inline(never)
-  mutating func share(mailed result: inout OperationResult, limit: Int) -> Pin {
-    let (block, before) = (result.value, collectedBytes)
-    let wasBelowLimit = block.count <= Limits.largeValue || isBelow(percent: 100)
-    let variant = [xxh3(block.baseAddress, count: block.count, seed: 0), UInt64(block.count)]
-    let buffer = share(block, as: SharedBuffers.Key(revision: result.revision, variant: variant))
-    guard collectedBytes == before || collectedBytes <= limit && wasBelowLimit else {
-      release(shared: buffer.pin)
+  mutating func share(mailed result: inout OperationResult) -> Pin {
+    let block: UnsafeRawBufferPointer = result.value
+    let variant: [UInt64] = [xxh3(block.baseAddress, count: block.count, seed: 0), UInt64(block.count)]
+    let key: SharedBuffers.Key = SharedBuffers.Key(revision: result.revision, variant: variant)
+    guard shared.contains(key) || admits(block.count) else {
+      block.baseAddress?.deallocate()
       result = OperationResult(.overloaded)
       return .none
     }
+    let buffer: SharedBuffers.Reference = share(block, as: key)
     result.value = buffer.bytes
     return buffer.pin
   }

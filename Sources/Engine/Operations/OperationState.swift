@@ -122,5 +122,7 @@ struct OperationState: ~Copyable {
   }
 
   /// Bytes of those that are.
-  @inline(__always) var transitBytes: Int { jobs.bytes &+ queue.bytes &+ queue.backlog.bytes &+ postponed.copiedBytes }
+  @inline(__always) var transitBytes: Int {
+    jobs.bytes &+ queue.bytes &+ queue.valueBytes &+ queue.backlog.bytes &+ postponed.copiedBytes
+  }
 }

@@ -65,7 +65,7 @@ package struct CoreMetrics {
     set(.metadataBytes, store.metadataBytes)
     set(.resultBytes, results)
     set(.outputBytes, connections.chunks.footprint)
-    set(.collectedBytes, connections.collectedBytes)
+    set(.collectedBytes, connections.memory.buffers.bytes)
     set(.inputBytes, connections.high * MemoryLayout<Connection>.stride + connections.inputBytes)
   }
 

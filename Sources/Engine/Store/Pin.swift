@@ -11,7 +11,7 @@ package struct Pin {
     case page
     /// The same, of which the first bytes, a frame's head, precede the tail.
     case frameRest
-    /// A heap block whose bytes are counted in `Connections.collectedBytes`.
+    /// A heap block that the core's ledger counts. `segment` is 0, or 1 more than its `BufferPool`.
     case counted
     /// A frame on its way over a link, held by `Chunk.frame`.
     case frame
@@ -29,7 +29,7 @@ package struct Pin {
   /// Nothing has to be released.
   package static var none: Pin { Pin(kind: .none, core: 0, segment: 0) }
   static var page: Pin { Pin(kind: .page, core: 0, segment: 0) }
-  /// The value counts in `collectedBytes` until it is released.
-  package static var counted: Pin { Pin(kind: .counted, core: 0, segment: 0) }
+  /// For a block of `CoreLedger.allocate`.
+  static var counted: Pin { Pin(kind: .counted, core: 0, segment: 0) }
   static var heap: Pin { Pin(kind: .heap, core: 0, segment: 0) }
 }

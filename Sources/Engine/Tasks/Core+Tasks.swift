@@ -121,7 +121,7 @@ extension Core {
     metrics.set(.lost, replicator.lostWrites)
     metrics.setMemory(shard.store, connections, results: keyspace.results.footprint)
     let relayed = links.all.reduce(0) { $0 + $1.pointee.bytes }
-    metrics.set(.queuedBytes, operations.jobs.bytes + operations.queue.bytes + relayed)
+    metrics.set(.queuedBytes, operations.jobs.bytes + operations.queue.bytes + operations.queue.valueBytes + relayed)
     metrics.set(.cachedBytes, keyspace.cachedCopies.bytes)
     metrics.set(.retryWindow, keyspace.results.window(now: wall, limits: limits))
     guard withDigests else { return metrics.bytes + MapMetrics(keyspace.maps, shard).bytes }

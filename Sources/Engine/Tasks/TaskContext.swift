@@ -116,9 +116,7 @@ extension TaskContext where Self: ~Copyable {
   package mutating func countResponse(_ route: Route, _ status: Status) { shard.metrics.answered(route, status) }
 
   /// Whether a response of this size may be built now.
-  package func hasCapacity(forResponse count: Int) -> Bool {
-    connections.hasCapacity(forResponse: count, limit: limits.collectedBytes)
-  }
+  package func hasCapacity(forResponse count: Int) -> Bool { connections.hasCapacity(forResponse: count) }
 
   /// Submits an operation of the node itself, which counts against no client's share.
   package mutating func submit(_ operation: Operation, replyTo target: ReplyTarget) -> OperationResult? {

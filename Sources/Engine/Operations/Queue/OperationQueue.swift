@@ -20,6 +20,8 @@ struct OperationQueue: ~Copyable {
   /// The operations in `partitions`, and their bytes.
   private(set) var count: Int = 0
   private(set) var bytes: Int = 0
+  /// The bytes of their long values, which are kept outside the operations.
+  private(set) var valueBytes: Int = 0
   /// When they are tried again even if no topology comes (monotonic nanoseconds).
   var nextTry: UInt64 = .max
   /// The link to each partition's owner by the previous topology, as in `Routes`.
@@ -56,7 +58,7 @@ struct OperationQueue: ~Copyable {
     allocatePartitions()
     partitions[Int(operation.partition.rawValue)].append(operation)
     occupied.insert(Int(operation.partition.rawValue))
-    (count, bytes) = (count + 1, bytes + operation.bytes.count)
+    (count, bytes, valueBytes) = (count + 1, bytes + operation.bytes.count, valueBytes + operation.valueCount)
     nextTry = min(nextTry, shard.monotonic + (shard.cluster.hasLease ? Self.interval : Self.leaselessInterval))
   }
 
@@ -69,7 +71,7 @@ struct OperationQueue: ~Copyable {
     guard now >= nextTry else { return [] }
     var queues: [[HeldOperation]] = []
     while let index: Int = occupied.popFirst() { queues.append(partitions[index].removeAll()) }
-    (count, bytes, nextTry) = (0, 0, .max)
+    (count, bytes, valueBytes, nextTry) = (0, 0, 0, .max)
     // The partition that has waited longest goes first, in case memory suffices only for some.
     return Array(queues.sorted { $0[0].serial < $1[0].serial }.joined())
   }
