@@ -28,7 +28,10 @@ extension Keyspace {
       guard space.bytes <= AtomicBatch.maximumBytes else { return OperationResult(.batchTooLarge) }
       do throws(StoreError) {
         let claim =
-          batch.hasValues ? try shard.store.admit(space.claim, operation.pointee.key, growth: space.growth) : .removal
+          batch.hasValues
+          ? try shard.store.admit(
+            space.claim, operation.pointee.key, growth: space.growth, mayAddData: operation.pointee.mayAddData)
+          : .removal
         guard shard.store.hasRoom(space, in: partition) else {
           try shard.store.reserve(space, in: partition, for: claim, time: shard.wall)
           continue

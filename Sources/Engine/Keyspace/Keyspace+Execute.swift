@@ -44,7 +44,8 @@ extension Keyspace {
     do {
       if let staged = operation.pointee.staged { return try commit(staged, operation, expiry: expiry, &shard) }
       let stored = try shard.store.put(
-        operation.pointee.key, value, contentType: operation.pointee.contentType, expiry: expiry, time: shard.wall)
+        operation.pointee.key, value, contentType: operation.pointee.contentType, expiry: expiry, time: shard.wall,
+        mayAddData: operation.pointee.mayAddData)
       return written(stored, operation.pointee.key.partition)
     } catch {
       return OperationResult(Problem(error))
@@ -57,7 +58,8 @@ extension Keyspace {
     _ staged: StagedValue, _ operation: UnsafePointer<Operation>, expiry: UInt64, _ shard: inout Shard
   ) throws(StoreError) -> OperationResult {
     do {
-      let stored = try shard.store.commit(staged, expiry: expiry, time: shard.wall)
+      let stored = try shard.store.commit(
+        staged, expiry: expiry, time: shard.wall, mayAddData: operation.pointee.mayAddData)
       return written(stored, operation.pointee.key.partition)
     } catch {
       shard.discard(staged)
@@ -330,7 +332,8 @@ extension Keyspace {
     do {
       let stored = try shard.store.put(
         operation.pointee.key, value, contentType: record?.contentType ?? contentType,
-        expiry: expiry(of: operation, replacing: record?.expiry, shard), time: shard.wall)
+        expiry: expiry(of: operation, replacing: record?.expiry, shard), time: shard.wall,
+        mayAddData: operation.pointee.mayAddData)
       return written(stored, operation.pointee.key.partition)
     } catch {
       return OperationResult(Problem(error))

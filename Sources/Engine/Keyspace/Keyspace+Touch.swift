@@ -27,7 +27,7 @@ extension Keyspace {
       stored = try shard.store.put(
         operation.pointee.key, record.value,
         contentType: RecordContentType(literal: UnsafeRawBufferPointer(start: buffer, count: count)), expiry: expiry,
-        flags: RecordLayout.isTouched, time: shard.wall)
+        flags: RecordLayout.isTouched, time: shard.wall, mayAddData: operation.pointee.mayAddData)
     } catch {
       return OperationResult(Problem(error))
     }

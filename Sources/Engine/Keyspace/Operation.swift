@@ -154,6 +154,8 @@ package struct OperationOptions {
   package var isChecked = false
   /// Whether whoever asks reads the result at once, on this core: then messages needn't be copied.
   package var staysHere = false
+  /// Set by the owner if a replica of the partition has memory only for writes that add no data.
+  var isReplacementOnly: Bool = false
   /// Redirect to the owner instead of relaying the read.
   var redirects = false
   var hasMinRevision = false
@@ -189,6 +191,9 @@ package struct Operation {
       && (kind.concernsJobs || options.isChecked
         || (options.range != nil ? !kind.isWrite || isWaitingWrite : kind == .readChanges))
   }
+
+  /// Whether the write may increase the size of the data.
+  @inline(__always) var mayAddData: Bool { !hasOptions || !options.isReplacementOnly }
 
   @inline(__always) var isLinearizableRead: Bool { hasOptions && options.readLevel == .linearizable && !kind.isWrite }
 

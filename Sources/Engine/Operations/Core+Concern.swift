@@ -34,8 +34,10 @@ extension Core {
 
   /// Refuses a write that can't be applied, executes it otherwise. Then, if `mustPark`, its answer is parked.
   mutating func executeReplicated(_ operation: UnsafePointer<Operation>) -> OperationResult {
-    if shard.isReplicated, replicator.takesOnlyReplacements(operation, shard) { shard.store.isReplicaFull = true }
-    defer { if shard.store.isReplicaFull { shard.store.isReplicaFull = false } }
+    var operation: UnsafePointer<Operation> = operation
+    if shard.isReplicated, replicator.takesOnlyReplacements(operation, shard) {
+      operation = Operation.replacementOnly(operation, &shard.turn.scratch)
+    }
     if let problem = problem(of: operation) { return refuse(operation, problem) }
     if !operation.pointee.kind.isWrite { return executeRead(operation) }
     replicator.expectRecord(of: operation, &shard)
@@ -89,7 +91,7 @@ extension Core {
         return .notYetWritable(isTransient: true)
       }
       // A copy that had no memory for it would hold up all behind it, removals too.
-      if !operation.pointee.key.isCached, !shard.store.isReplicaFull, shard.isReplicated,
+      if !operation.pointee.key.isCached, operation.pointee.mayAddData, shard.isReplicated,
         replicator.hasShortCopy(shard.part(partition)), operation.pointee.storesValues
       {
         guard shard.store.isEvicting else { return .copyFull }
@@ -261,6 +263,21 @@ extension Core {
 extension Operation {
   /// How many nodes must hold the write.
   package var concern: WriteConcern { hasOptions ? options.concern : .majority }
+
+  /// A copy of a write that is refused if it adds data.
+  @inline(never)
+  fileprivate static func replacementOnly(_ write: UnsafePointer<Operation>, _ scratch: inout Scratch)
+    -> UnsafePointer<Operation>
+  {
+    let copy: UnsafeMutablePointer<Operation> = scratch.take(MemoryLayout<Operation>.stride)
+      .initializeMemory(as: Operation.self, from: write, count: 1)
+    if !write.pointee.hasOptions {
+      copy.pointee.options = OperationOptions()
+      if write.pointee.kind == .increment { copy.pointee.options.delta = write.pointee.options.delta }
+    }
+    (copy.pointee.hasOptions, copy.pointee.options.isReplacementOnly) = (true, true)
+    return UnsafePointer(copy)
+  }
 }
 
 extension Shard {

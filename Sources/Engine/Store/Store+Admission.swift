@@ -16,18 +16,21 @@ extension Store {
   }
 
   /// Returns the claim of a put, or throws if it is refused whatever free space the log has.
+  ///
+  /// - Parameter mayAddData: false if a replica of the partition is full.
   @inline(never)
-  mutating func admit(_ key: KeyRef, room: Int, value: Int) throws(StoreError) -> Claim {
+  mutating func admit(_ key: KeyRef, room: Int, value: Int, mayAddData: Bool) throws(StoreError) -> Claim {
     if isInRun { return .removal }
-    guard checksWrites || !fits(PageAllocator.pages(room + 2 << 20)) else { return .write }
+    guard checksWrites || !mayAddData || !fits(PageAllocator.pages(room + 2 << 20)) else { return .write }
     let old = peek(key).map { (room: $0.room, value: $0.value.count) } ?? (room: 0, value: 0)
-    return try admit(Store.claim(room: room, value: value, replacing: old), key, growth: room - old.room)
+    let claim: Claim = Store.claim(room: room, value: value, replacing: old)
+    return try admit(claim, key, growth: room - old.room, mayAddData: mayAddData)
   }
 
   /// The same for a claim that is already known.
-  mutating func admit(_ claim: Claim, _ key: KeyRef, growth: Int) throws(StoreError) -> Claim {
+  mutating func admit(_ claim: Claim, _ key: KeyRef, growth: Int, mayAddData: Bool) throws(StoreError) -> Claim {
     if claim == .write && hasQuotas { try checkQuota(of: key, growth: growth) }
-    if claim == .write && isReplicaFull { throw .replicaFull }
+    if claim == .write && !mayAddData { throw .replicaFull }
     if isEvicting { return .write }
     return claim
   }

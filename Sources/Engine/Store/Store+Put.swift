@@ -36,13 +36,16 @@ extension Store {
   ///   - flags: within `RecordLayout.flagMask`, kept with the record.
   ///   - time: now, in milliseconds since 1970.
   ///   - claim: its priority; by default it depends on how the write changes the size of the data.
+  ///   - mayAddData: false to refuse it unless it replaces or adjusts a record.
   package mutating func put(
     _ key: KeyRef, _ a: UnsafeRawBufferPointer,
     _ b: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0),
     contentType: RecordContentType = RecordContentType(), expiry: UInt64 = 0, flags: UInt8 = 0, time: UInt64,
-    claim: Claim? = nil
+    claim: Claim? = nil, mayAddData: Bool = true
   ) throws(StoreError) -> PutResult {
-    try put(key, a, b, contentType: contentType, expiry: expiry, flags: flags, time: time, hint: nil, claim: claim)
+    try put(
+      key, a, b, contentType: contentType, expiry: expiry, flags: flags, time: time, hint: nil, claim: claim,
+      mayAddData: mayAddData)
   }
 
   /// The same.
@@ -54,15 +57,16 @@ extension Store {
   mutating func put(
     _ key: KeyRef, _ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer, contentType: RecordContentType,
     expiry: UInt64, flags: UInt8, time: UInt64, hint: UnsafeMutablePointer<Slot>?, valueHash: UInt64? = nil,
-    claim: Claim? = nil
+    claim: Claim? = nil, mayAddData: Bool = true
   ) throws(StoreError) -> PutResult {
     let p = partition(key.hash)
     var head = nextHead(p, contentType: contentType, expiry: expiry, flags: flags, time: time)
     let room = RecordLayout.padded(head.prefixCount &+ key.mapCount &+ key.keyCount &+ a.count &+ b.count)
     var held = HeldSegments()
     defer { if !held.isEmpty { release(held) } }
-    if !isPrepared(p, key, room: room) || (expiry != 0 && p.pointee.heap.isFull) {
-      let claim: Claim = if let claim { claim } else { try admit(key, room: room, value: a.count &+ b.count) }
+    if !isPrepared(p, key, room: room) || (expiry != 0 && p.pointee.heap.isFull) || !mayAddData {
+      let claim: Claim =
+        if let claim { claim } else { try admit(key, room: room, value: a.count &+ b.count, mayAddData: mayAddData) }
       held = try prepare(
         p, key, room: room, expires: expiry != 0, time: time,
         holding: (a.baseAddress, b.baseAddress, contentType.literal), for: claim)

@@ -124,7 +124,7 @@ extension Store {
   /// Makes the staged value its key's; this core owns the key. A large one stays where it is, and the pages it did not
   /// fill go back; a small one is copied into the log. On an error it stays staged.
   package mutating func commit(
-    _ staged: StagedValue, expiry: UInt64 = 0, flags: UInt8 = 0, time: UInt64
+    _ staged: StagedValue, expiry: UInt64 = 0, flags: UInt8 = 0, time: UInt64, mayAddData: Bool = true
   ) throws(StoreError) -> PutResult {
     let start = staged.base + StagedValue.headCount + staged.contentTypeCount
     let key = KeyRef(
@@ -137,12 +137,12 @@ extension Store {
     let p = partition(PartitionID(hash: staged.hash))
     if room <= largestShared {
       let result = try put(
-        key, staged.value, contentType: contentType, expiry: expiry, flags: flags, time: time)
+        key, staged.value, contentType: contentType, expiry: expiry, flags: flags, time: time, mayAddData: mayAddData)
       abandon(staged)
       return result
     }
     let isForeign = !pages.owns(page: (staged.base - base) >> PageAllocator.pageShift)
-    let claim = try admit(key, room: room, value: staged.filled)
+    let claim = try admit(key, room: room, value: staged.filled, mayAddData: mayAddData)
     if isForeign && !makeRoom(PageAllocator.pages(length), for: claim, time: time) { throw .full }
     release(try prepare(p, key, room: 0, expires: expiry != 0, time: time, for: claim))
     let place = try locate(p, key)

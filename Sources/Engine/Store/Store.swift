@@ -100,8 +100,6 @@ package struct Store: ~Copyable {
   let overdraftPages: Int
   /// Whether such a write has taken pages that new data could not have.
   var isOverdrawn = false { didSet { updateChecks() } }
-  /// Set during a write to a partition that has a full replica.
-  var isReplicaFull = false { didSet { updateChecks() } }
   /// Whether every put takes the slow path, through `admit`.
   private(set) var checksWrites = false
   /// Pages of an equal share of the node's memory, and what moves the limit away from that.
@@ -439,7 +437,7 @@ package struct Store: ~Copyable {
     idlePages &<< PageAllocator.pageShift > limit && surplusBytes > limit
   }
 
-  private mutating func updateChecks() { checksWrites = isOverdrawn || isReplicaFull || hasQuotas }
+  private mutating func updateChecks() { checksWrites = isOverdrawn || hasQuotas }
 
   mutating func addToCount(_ change: Int) { count &+= change }
 }
