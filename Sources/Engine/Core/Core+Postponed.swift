@@ -27,7 +27,6 @@ extension Core {
     if !operations.readers.awaitingRevision.isEmpty {
       for read in operations.readers.takeAwaitingRevision(now: monotonic) where !retry(read) { read.deallocate() }
     }
-    if operations.pacer.isActive { executePacedReads() }
     if !operations.copyRequests.isEmpty { settleCopies() }
     if !operations.lastWords.isEmpty { giveLastWords() }
     guard connections.bursts.update(pending: operations.postponed.count, now: monotonic) else { return }
@@ -50,29 +49,12 @@ extension Core {
   }
 
   @inline(never)
-  private mutating func executePacedReads() {
-    operations.pacer.beginDraining(isThrottled: shard.pressure > .normal)
-    while let paced = operations.pacer.next(now: monotonic) {
-      let operation = operations.retried
-      do {
-        try read(paced.bytes, into: operation)
-        operation.pointee.isRelayed = paced.isRelayed
-        operation.pointee.options.staysHere = paced.staysHere
-        execute(operation, for: paced.target)
-      } catch {
-        deliver(paced.target, OperationResult(error))
-      }
-      paced.bytes.deallocate()
-      shard.turn.scratch.reset()
-    }
-    operations.pacer.endDraining(now: monotonic)
-  }
-
-  @inline(never)
   private mutating func retryWoken() {
-    operations.pacer.prepareForWokenReads(isThrottled: shard.pressure > .normal)
+    // They have waited already, so they have a budget of their own.
+    let budget: TurnBudget = exchange(&shard.turn.budget, with: TurnBudget(size: shard.configuration.turnBudget))
+    defer { shard.turn.budget = budget }
     for _ in 0..<Turn.responses {
-      guard let reader: HeldOperation = operations.readers.takeWoken() else { return }
+      guard !shard.turn.budget.isSpent, let reader: HeldOperation = operations.readers.takeWoken() else { return }
       if !retry(reader) { reader.deallocate() }
     }
   }
@@ -137,7 +119,7 @@ extension Core {
       defer { if !operations.queue.isOpen { operations.queue.nextTry = 0 } }
       return settle(reason, waiter)
     }
-    let isPaced = operation.pointee.kind == .readMessages && !operations.pacer.admitsMessages
+    let isPaced = operation.pointee.kind == .readMessages && operations.isPaused(.messageReads, shard)
     if place.rawValue == index, shard.isReplicated, shard.mayWait(operation), !isPaced {
       // A read changes nothing: whether it can be answered is seen by trying.
       let refusal: OperationResult? =

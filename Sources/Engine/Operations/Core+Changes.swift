@@ -41,13 +41,14 @@ extension Core {
         result.value = shard.turn.scratch.copy(page.bytes(withStubOfLast: records))
         return result
       }
-      if operations.pacer.admitChanges(records[records.count - 1].room, now: monotonic) {
-        return InPlaceChange.result(page, records, &shard.turn.scratch)
+      if operations.isPaused(.changeReads, shard) {
+        let target: Requester = target(&self)
+        operations.addToBacklog(operation, for: target, .changeReads, shard)
+        return nil
       }
-      guard operations.pacer.count < limits.waitingAnswers else { return OperationResult(.overloaded) }
-      let target = target(&self)
-      operations.pacer.append(operation, for: target)
-      return nil
+      // The client's core computes the checksum. 1 GB/s leaves most of its time to others.
+      operations.queue.backlog.pace(.changeReads, nanoseconds: records[records.count - 1].room, now: monotonic)
+      return InPlaceChange.result(page, records, &shard.turn.scratch)
     }
     let timeout = UInt64(operation.pointee.options.timeout)
     // A first answer never waits. It is empty where this node may tell nothing, as between two leases, and the reader

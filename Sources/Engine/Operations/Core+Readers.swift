@@ -89,9 +89,15 @@ extension Core {
   private mutating func readOrWait(
     _ operation: UnsafePointer<Operation>, _ target: (inout Core) -> Requester
   ) -> OperationResult? {
+    // A read from the end of the log must find that position before later appends.
+    if operations.isPaused(.messageReads, shard), operation.pointee.options.range?.from != .max {
+      let target: Requester = target(&self)
+      operations.addToBacklog(operation, for: target, .messageReads, shard)
+      return nil
+    }
     let partition = operation.pointee.key.partition
     if operation.pointee.options.readLevel == .local, shard.cluster.routes.table[Int(partition.rawValue)].isReadable {
-      return operations.pacer.admitsMessages ? execute(operation) : OperationResult(.overloaded)
+      return execute(operation)
     }
     if let problem = shard.refusalOfReading(partition) {
       let refusal = operation.pointee.isRelayed ? shard.wrongOwner(partition) : OperationResult(problem)
@@ -103,12 +109,6 @@ extension Core {
       return withUnsafePointer(to: keyspace.readingOn(operation, shard)) { readOrWait($0, target) }
     }
     guard let awaited = shard.messagesUnderWay(operation) else {
-      if !operations.pacer.admitsMessages {
-        guard operations.pacer.count < limits.waitingAnswers else { return OperationResult(.overloaded) }
-        let target = target(&self)
-        operations.pacer.append(operation, for: target)
-        return nil
-      }
       let result = execute(operation)
       guard result.status == .ok, operation.pointee.options.timeout > 0, MessagePage(result.value)?.count == 0 else {
         return result

@@ -114,7 +114,7 @@ extension Core {
       switch event {
       case .savedResult(let partition): replicator.replicateResult(in: partition, &shard)
       case .changedLog(let partition): wakeReaders(partition)
-      case .readMessages(let bytes): operations.pacer.charge(messages: bytes)
+      case .readMessages(let bytes): operations.didRead(messageBytes: bytes, &shard)
       }
     }
   }

@@ -23,8 +23,6 @@ struct OperationState: ~Copyable {
   var ringReaders: [WaitToken] = []
   /// Requests that workers are to serve.
   var jobs = JobTable()
-  /// Large reads that wait for a later turn.
-  var pacer = ReadPacer()
   var zoneReads = ZoneReads()
   /// Where an operation that waited is decoded.
   let retried = UnsafeMutablePointer<Operation>.allocate(capacity: 1)
@@ -38,8 +36,9 @@ struct OperationState: ~Copyable {
   @inline(__always) func deadline(now: UInt64) -> UInt64 {
     var next = min(queue.nextTry, lastWordsDue)
     if let wheel = postponed.deadline { next = min(next, wheel * 1_000_000) }
-    if readers.hasWoken || lines.hasChanges || jobs.hasWoken || !queue.backlog.isEmpty { return 0 }
-    next = min(next, jobs.deadline, pacer.deadline)
+    if readers.hasWoken || lines.hasChanges || jobs.hasWoken { return 0 }
+    next = min(next, jobs.deadline)
+    if !queue.backlog.isEmpty { next = min(next, queue.backlog.deadline()) }
     if !copyRequests.isEmpty || !readers.awaitingRevision.isEmpty { next = min(next, now + 5_000_000) }
     return next
   }

@@ -13,6 +13,19 @@ struct Backlog: ~Copyable {
     case relayed(PartitionID)
     /// Slices of listings and watches. Nothing is ordered behind them.
     case scans
+    /// Reads that `pace` has paused: pages of logs, and pages of changes with a large value.
+    case messageReads, changeReads
+
+    /// Whether its requests belong to tasks and readers that are bounded and accounted for already.
+    fileprivate var isShared: Bool {
+      switch self {
+      case .client, .relayed: false
+      case .scans, .messageReads, .changeReads: true
+      }
+    }
+
+    /// Nanoseconds of work that it may give to other cores in advance, so that small pages can share a turn.
+    fileprivate var burst: UInt64 { self == .messageReads ? 250_000 : 0 }
   }
 
   struct Request {
@@ -31,6 +44,8 @@ struct Backlog: ~Copyable {
 
   private var queues: [Source: Queue] = [:]
   private var rotation: ArraySlice<Source> = []
+  /// When the other cores will have handled the results of a source; see `pace` (monotonic nanoseconds).
+  private var busyUntil: [Source: UInt64] = [:]
   private(set) var bytes: Int = 0
   /// Whether it has waited since an earlier turn.
   private var isOverdue: Bool = false
@@ -52,7 +67,25 @@ struct Backlog: ~Copyable {
     isFull = bytes > Self.allowance && !connections.isBelow(percent: 125)
   }
 
-  fileprivate func refuses(_ source: Source) -> Bool { isFull && source != .scans && queues[source] != nil }
+  fileprivate func refuses(_ source: Source) -> Bool { isFull && !source.isShared && queues[source] != nil }
+
+  /// Charges a source for work that its result causes on another core, whose turns this one does not see.
+  mutating func pace(_ source: Source, nanoseconds: Int, now: UInt64) {
+    busyUntil[source] = max(now, busyUntil[source] ?? 0) + UInt64(nanoseconds)
+  }
+
+  /// Whether the operations of a source have to wait because of `pace`.
+  func isPaused(_ source: Source, now: UInt64) -> Bool { resumeTime(of: source) > now }
+
+  private func resumeTime(of source: Source) -> UInt64 { busyUntil[source].map { $0 - min($0, source.burst) } ?? 0 }
+
+  /// When the next request is due (monotonic nanoseconds).
+  @inline(never)
+  func deadline() -> UInt64 {
+    var earliest: UInt64 = .max
+    for source in rotation.prefix(busyUntil.count + 1) { earliest = min(earliest, resumeTime(of: source)) }
+    return earliest
+  }
 
   /// The queue that an operation has to join while `mayDefer` holds; nil if it may be executed now.
   @inline(never)
@@ -66,6 +99,7 @@ struct Backlog: ~Copyable {
     if operation.pointee.kind == .appendMessage, operation.pointee.hasOptions, operation.pointee.options.range != nil {
       return source
     }
+    if operation.pointee.kind == .readMessages { return source }
     if [.list, .listValues, .readChanges].contains(operation.pointee.kind) { return .scans }
     // A job without an answer does not name its client.
     guard connection == nil, operation.pointee.kind.isOrdered else { return nil }
@@ -91,7 +125,10 @@ struct Backlog: ~Copyable {
   fileprivate mutating func next(_ shard: inout Shard) -> Request? {
     let mayRun: Bool = shard.turn.budget.allowsStep(isFirst: isOverdue) || shard.isShuttingDown
     isOverdue = !mayRun && !isEmpty
-    guard mayRun, let source: Source = rotation.popFirst() else { return nil }
+    let now: UInt64 = shard.isShuttingDown ? .max : shard.monotonic
+    guard mayRun, let index: Int = rotation.firstIndex(where: { !isPaused($0, now: now) }) else { return nil }
+    rotation.swapAt(rotation.startIndex, index)
+    let source: Source = rotation.removeFirst()
     let request: Request = queues[source]!.requests.removeFirst()
     if queues[source]!.requests.isEmpty { queues[source] = nil } else { rotation.append(source) }
     bytes -= request.bytes.count
@@ -129,6 +166,17 @@ extension OperationState {
     let timer: WaitToken? =
       operation.pointee.hasExplicitTimeout ? fail(with: .queuedTooLong, after: operation.pointee.options.timeout) : nil
     queue.backlog.append(operation, for: target, to: source, timer: timer)
+  }
+
+  /// Charges a page of messages. Near the memory bound, the cores that encode such pages must keep up with this one.
+  mutating func didRead(messageBytes bytes: Int, _ shard: inout Shard) {
+    shard.turn.budget.charge(bytes)
+    if shard.pressure > .normal { queue.backlog.pace(.messageReads, nanoseconds: 16 * bytes, now: shard.monotonic) }
+  }
+
+  /// Whether a read of this source has to join the backlog even if the turn has budget left.
+  func isPaused(_ source: Backlog.Source, _ shard: borrowing Shard) -> Bool {
+    queue.backlog.isPaused(source, now: shard.monotonic) && !shard.isShuttingDown
   }
 
   /// The next request of the backlog that has not timed out, with the rest of its timeout.
