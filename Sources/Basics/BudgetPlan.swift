@@ -10,8 +10,12 @@ package enum MemoryAccount: Int, CaseIterable, Sendable {
   case results
   /// Bodies, large responses, jobs and queued operations.
   case transit
-  /// Small responses and mail between cores.
+  /// The chunks of small and pending responses.
   case output
+  /// The pages that carry replies of frames, replication and coalesced responses.
+  case pages
+  /// Requests and results on their way between cores.
+  case mail
   /// Requests that were received but not parsed.
   case input
   /// The state of connections, pending operations, long polls and watchers.
@@ -55,16 +59,15 @@ package struct BudgetPlan: Sendable {
     case .metadata: memory / 80
     case .results: Self.resultAllowance(share: memory, partitions: partitionCount)
     case .transit: 8 * Self.minimumPool
-    case .output: 2 << 20
     case .clients: 6 << 20 + memory / 256
-    case .input, .history, .cachedCopies: 1 << 20
+    case .output, .pages, .mail, .input, .history, .cachedCopies: 1 << 20
     }
   }
 
   /// The most that one core may use of an account. Nil if the account is not divided among the cores.
   package func maximumPerCore(of account: MemoryAccount) -> Int? {
     switch account {
-    case .output: pool / layout.cores
+    case .output, .pages, .mail: pool / layout.cores
     case .input: pool / layout.cores / 2
     case .history: memory / 16 / layout.shards + 512 << 10
     case .cachedCopies: pool / layout.shards

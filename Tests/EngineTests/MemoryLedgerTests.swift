@@ -178,10 +178,11 @@ extension CoreLedger {
 
   @Test("binary connections share a window, in operations of their own size")
   func windows() {
-    var windows: FrameWindows = FrameWindows(limit: 100_000)
+    var windows: FrameWindows = FrameWindows()
+    let limit = 100_000
     var (large, small) = (FrameWindow(), FrameWindow())
     var count: Int = 0
-    while !windows.isFull(large) {
+    while !windows.isFull(large, limit: limit) {
       windows.begin(&large, valueBytes: 9744)
       count += 1
     }
@@ -191,15 +192,16 @@ extension CoreLedger {
       windows.end(&small, resultBytes: 244)
     }
     windows.begin(&small, valueBytes: 0)
-    #expect(windows.fits(99, in: small) && !windows.fits(100, in: small))
+    #expect(windows.fits(99, in: small, limit: limit) && !windows.fits(100, in: small, limit: limit))
     windows.close(large)
-    #expect(windows.fits(199, in: small))
+    #expect(windows.fits(199, in: small, limit: limit))
   }
 
   @Test("pipelines resume in order, even if the responses before them never come")
   func pipelines() {
-    var connections: Connections = Connections(capacity: 20)
-    connections.pipelines = PipelineQueue(chunkLimit: 0)
+    var connections: Connections = Connections(capacity: 21)
+    let hog = connections.occupy(ConnectionID(index: 20, generation: 1), now: 0)
+    while !connections.isShortOfChunks { _ = connections.openGap(hog) }
     for index: UInt32 in 0..<20 {
       let connection = connections.occupy(ConnectionID(index: index, generation: 1), now: 0)
       _ = connections.openGap(connection)

@@ -93,7 +93,8 @@ extension Connections {
       // are behind requests. What a node sends is bounded at the sender (`limits.linkBytes`, `limits.waitingAnswers`).
       if peer.pointee.isOfNode { return false }
       if isShortOfChunks && hasShareOfChunks(gaps: 0, unsent: unsent) { return true }
-      if windows.isFull(peer.pointee.window) || unsent >= Chunk.pageCount && isShortOfPages(shard) { return true }
+      if windows.isFull(peer.pointee.window, limit: memory.limits[.mail]) { return true }
+      if unsent >= Chunk.pageCount && isShortOfPages(shard) { return true }
       return gaps >= shard.limits.pendingOperations || unsent >= shard.limits.unsentBytes
         || gaps > 0 && shard.hasMail(beyond: shard.limits.mailbox / 2)
     }
@@ -101,7 +102,9 @@ extension Connections {
 
   /// Whether the pages that carry the results of frames exceed the core's share.
   @inline(__always)
-  func isShortOfPages(_ shard: borrowing Shard) -> Bool { shard.pages.used &* PagePool.pageBytes > windows.limit }
+  func isShortOfPages(_ shard: borrowing Shard) -> Bool {
+    shard.pages.used &* PagePool.pageBytes > memory.limits[.pages]
+  }
 
   /// Stops parsing input until responses have been sent.
   mutating func block(_ connection: UnsafeMutablePointer<Connection>, _ shard: inout Shard) {

@@ -15,12 +15,10 @@ extension Connections {
   mutating func report(adding others: MemoryUsage, _ shard: borrowing Shard) {
     var usage: MemoryUsage = others
     usage[.transit] = transitBytes & -CoreLedger.granularity
-    usage[.output] += chunks.footprint
+    usage[.output] = chunks.footprint
     usage[.input] = inputBytes
     usage[.clients] += high * MemoryLayout<Connection>.stride
     memory.report(usage)
-    pipelines.chunkLimit = memory.limits[.output] / Chunk.pageCount
-    windows.limit = memory.limits[.output]
     if usage[.transit] > 0 { schedule(shard.monotonicMilliseconds + Limits.stallTimeout) }
   }
 

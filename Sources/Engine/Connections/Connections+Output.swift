@@ -171,7 +171,7 @@ extension Connections {
     }
     guard connection.pointee.client == .http, next() != nil else { return }
     // A client that stops reading keeps the page.
-    guard shard.pages.used * (PagePool.pageBytes / Chunk.pageCount) <= pipelines.chunkLimit / 2 else { return }
+    guard shard.pages.used * PagePool.pageBytes <= memory.limits[.pages] / 2 else { return }
     let page = shard.pages.take()
     if let tail = first.pointee.tail { page.copyMemory(from: tail, byteCount: used) }
     releaseTail(first, &shard)

@@ -40,8 +40,9 @@ package struct Connections: ~Copyable {
   var inputBytes: Int = 0
   /// The core's access to the node's `MemoryLedger`.
   package var memory: CoreLedger
-  var windows: FrameWindows
-  var pipelines: PipelineQueue
+  /// Back-pressure for the accounts of mail and output.
+  var windows: FrameWindows = FrameWindows()
+  var pipelines: PipelineQueue = PipelineQueue()
   /// Bounds the unparsed input of blocked connections.
   package var throttle: InputThrottle = InputThrottle()
   /// Large responses and values that several connections send.
@@ -59,8 +60,6 @@ package struct Connections: ~Copyable {
 
   init(capacity: Int, memory: CoreLedger = CoreLedger(BudgetPlan(memory: 0, CoreLayout(cores: 1)))) {
     self.memory = memory
-    windows = FrameWindows(limit: memory.limits[.output])
-    pipelines = PipelineQueue(chunkLimit: memory.limits[.output] / Chunk.pageCount)
     self.capacity = capacity
     slots = .allocate(capacity: capacity)
   }

@@ -3,7 +3,7 @@ import Basics
 /// Bounds the memory that one client's reads and writes take while other cores or nodes execute them.
 ///
 /// The size of a result is unknown in advance, so it is estimated from the operations before. The connections that
-/// have such operations share a core's part of the buffers equally.
+/// have such operations share a core's part of the mail account equally.
 struct FrameWindow {
   /// Operations in progress. Those that wait for a change or for a worker do not count.
   fileprivate var pending: Int = 0
@@ -23,12 +23,8 @@ struct FrameWindow {
 
 /// What the `FrameWindow`s of a core share.
 struct FrameWindows {
-  /// Bytes for all of them.
-  var limit: Int
   /// Connections with operations in progress.
   private var busy: Int = 0
-
-  init(limit: Int) { self.limit = limit }
 
   @inline(__always) mutating func begin(_ window: inout FrameWindow, valueBytes: Int) {
     if window.pending == 0 { busy &+= 1 }
@@ -46,12 +42,12 @@ struct FrameWindows {
   /// Forgets a connection that has closed.
   mutating func close(_ window: FrameWindow) { if window.pending > 0 { busy -= 1 } }
 
-  @inline(__always) func isFull(_ window: FrameWindow) -> Bool {
-    window.pending >= FrameWindow.minimum && !fits(window.pending, in: window)
+  @inline(__always) func isFull(_ window: FrameWindow, limit: Int) -> Bool {
+    window.pending >= FrameWindow.minimum && !fits(window.pending, in: window, limit: limit)
   }
 
-  /// Whether a connection's share has space for so many operations.
-  @inline(__always) func fits(_ count: Int, in window: FrameWindow) -> Bool {
+  /// Whether a connection's share of `limit` bytes has space for so many operations.
+  @inline(__always) func fits(_ count: Int, in window: FrameWindow, limit: Int) -> Bool {
     count &* window.bytesPerOperation &* max(1, busy) < limit
   }
 }

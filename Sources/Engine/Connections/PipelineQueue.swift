@@ -1,14 +1,12 @@
 import Basics
 
-/// Bounds the pending responses of all connections of a core together.
+/// The connections that wait for their turn while the output account is at its limit.
 ///
-/// Beyond the limit, pipelining connections take turns. A few deep pipelines cost much less per request than many
-/// shallow ones, so throughput holds under overload. A connection with one request at a time never waits here.
+/// A few deep pipelines cost much less per request than many shallow ones, so throughput holds under overload.
+/// A connection with one request at a time never waits here.
 struct PipelineQueue {
-  /// Chunks in use beyond which pipelines are shallow.
-  var chunkLimit: Int { didSet { if threshold >= 0 { threshold = chunkLimit } } }
-  /// The same, but -1 while connections wait, so that no other pipeline overtakes them.
-  fileprivate var threshold: Int
+  /// Whether connections wait, which no other pipeline may overtake.
+  fileprivate var isClosed: Bool = false
   fileprivate var waiting: ArraySlice<ConnectionID> = []
   /// The connections that resumed last, and when their turns end at the latest (monotonic nanoseconds).
   fileprivate var active: [(id: ConnectionID, until: UInt64)] = []
@@ -18,18 +16,19 @@ struct PipelineQueue {
   /// Turns that run even without free chunks, since slow readers and long polls may hold those indefinitely.
   fileprivate static var minimumActive: Int { 8 }
   fileprivate static var turnNanoseconds: UInt64 { 20_000_000 }
-
-  init(chunkLimit: Int) { (self.chunkLimit, threshold) = (chunkLimit, chunkLimit) }
 }
 
 extension Connections {
   /// Whether connections must not pipeline deeply.
-  @inline(__always) var isShortOfChunks: Bool { chunks.used > pipelines.threshold }
+  @inline(__always) var isShortOfChunks: Bool {
+    pipelines.isClosed || chunks.used &* Chunk.pageCount > memory.limits[.output]
+  }
 
   /// Chunks that a connection may have while `isShortOfChunks`.
   var shareOfChunks: Int {
-    let isTight: Bool = pipelines.threshold < 0 || chunks.used / 3 > pipelines.chunkLimit / 2
-    return isTight ? Limits.minimumChunks : max(Limits.throttledChunks, pipelines.chunkLimit / max(1, open))
+    let limit: Int = memory.limits[.output] / Chunk.pageCount
+    let isTight: Bool = pipelines.isClosed || chunks.used / 3 > limit / 2
+    return isTight ? Limits.minimumChunks : max(Limits.throttledChunks, limit / max(1, open))
   }
 
   /// Whether a connection with so many pending responses and unsent bytes has its share.
@@ -44,7 +43,7 @@ extension Connections {
     guard isShortOfChunks, connection.pointee.client == .http else { return dequeue(connection) }
     connection.pointee.isQueued = true
     pipelines.waiting.append(connection.pointee.id)
-    (pipelines.threshold, pipelines.deadline) = (-1, 0)
+    (pipelines.isClosed, pipelines.deadline) = (true, 0)
   }
 
   /// Unblocks the connection whose turn has come. Call it until it returns false, and parse in between.
@@ -52,11 +51,11 @@ extension Connections {
     var active: [(id: ConnectionID, until: UInt64)] = exchange(&pipelines.active, with: [])
     defer { pipelines.active = active }
     active.removeAll { $0.until <= now || find($0.id)?.pointee.output.gaps ?? 0 == 0 }
-    pipelines.threshold = pipelines.chunkLimit
+    pipelines.isClosed = false
     while !pipelines.waiting.isEmpty {
       if active.count == PipelineQueue.minimumActive {
         guard !isShortOfChunks else {
-          (pipelines.threshold, pipelines.deadline) = (-1, active[0].until)
+          (pipelines.isClosed, pipelines.deadline) = (true, active[0].until)
           return false
         }
         active.removeFirst()

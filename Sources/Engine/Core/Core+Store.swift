@@ -46,7 +46,8 @@ extension Core {
     usage[.metadata] = shard.store.metadataBytes
     usage[.results] = keyspace.results.footprint
     usage[.cachedCopies] = keyspace.cachedCopies.bytes
-    usage[.output] = shard.outboxes.reduce(shard.pages.footprint) { $0 + ($1.isEmpty ? 0 : $1.capacity) }
+    usage[.pages] = shard.pages.footprint
+    usage[.mail] = shard.outboxes.reduce(0) { $0 + ($1.isEmpty ? 0 : $1.capacity) }
     usage[.clients] = operations.footprint + tasks.all.count * Tasks.bytesPerTask
     endpoints.addMemory(to: &usage)
     connections.report(adding: usage, shard)

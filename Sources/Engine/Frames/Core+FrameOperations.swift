@@ -13,7 +13,8 @@ extension Core {
     let count = frame.count
     let isTight =
       count > FrameWindow.minimum && !peer.pointee.isOfNode
-      && (!connections.windows.fits(RequestBatch.capacity, in: peer.pointee.window)
+      && (!connections.windows.fits(
+        RequestBatch.capacity, in: peer.pointee.window, limit: connections.memory.limits[.mail])
         || connections.isShortOfPages(shard))
     let capacity = isTight ? FrameWindow.minimum : RequestBatch.capacity
     while position < count {

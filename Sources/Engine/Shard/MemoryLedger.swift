@@ -25,7 +25,7 @@ struct BufferShortage {
 
 /// Bytes by account.
 package struct MemoryUsage: Sendable {
-  private var bytes: InlineArray<9, Int> = InlineArray(repeating: 0)
+  private var bytes: InlineArray<11, Int> = InlineArray(repeating: 0)
   /// Of the data, removed values that are still being sent.
   var pinned: Int = 0
 
