@@ -85,14 +85,13 @@ def measure_idle(node: Node) -> Profile:
     return Profile({name: spent / seconds for name, spent in functions.items()}, 1)
 
 
-def measure(node: Node, row: str, is_periodic: bool) -> Profile:
+def measure(node: Node, row: str) -> Profile:
     if row == IDLE:
         return measure_idle(node)
     with ROWS[row](node, 1 + 2 * MAXIMUM_SAMPLES * REQUESTS) as action:
         action()
         node.control("zero")
-        # Periodic work can fall into two samples alike.
-        samples = [sample(node, action) for _ in range(MAXIMUM_SAMPLES if is_periodic else 2)]
+        samples = [sample(node, action) for _ in range(2)]
         while len(samples) < MAXIMUM_SAMPLES and not math.isclose(total(samples[-1]), total(samples[-2]), rel_tol=0.3):
             samples.append(sample(node, action))
     # Each function's minimum excludes timers that fired during only some samples. The idle row counts timers.
@@ -112,20 +111,19 @@ def measure_column(binary: Path, column: Column, rows: list[str]) -> dict[str, C
     with started(binary, column.has_tokens) as node:
         prepare(node)
         grow(node, column, range(column.size))
-        small = {row: measure(node, row, column.is_periodic) for row in rows}
+        small = {row: measure(node, row) for row in rows}
         grow(node, column, range(column.size, 10 * column.size))
-        cells = {row: Cell(small[row], measure(node, row, column.is_periodic)) for row in rows}
+        cells = {row: Cell(small[row], measure(node, row)) for row in rows}
         # Background work can only add to a cost, so the lower of two measurements is more accurate.
         for row, cell in cells.items():
             if MAXIMUM_GROWTH < cell.growth < 2 * MAXIMUM_GROWTH:
-                cell.large = min(cell.large, measure(node, row, column.is_periodic), key=total)
+                cell.large = min(cell.large, measure(node, row), key=total)
         node.check_bystanders()
     if IDLE in cells and cells[IDLE].is_violation:
         for row, cell in cells.items():
             if row != IDLE and cell.is_violation:
                 background = total(cells[IDLE].large) * cell.large.seconds
                 cell.is_inconclusive = total(cell.large) - background <= MAXIMUM_GROWTH * total(cell.small)
-        cells[IDLE].is_inconclusive = column.is_periodic
     return cells
 
 

@@ -19,8 +19,6 @@ class Column:
     size: int
     grow: Growth
     has_tokens: bool = False
-    # Whether each item needs periodic work, which exempts the idle second.
-    is_periodic: bool = False
 
 
 def stored(method: str, target: str, body: str, depth: int = 100) -> Growth:
@@ -88,7 +86,7 @@ COLUMNS = {
     "atomic-polls": Column(1000, clients(ATOMIC + "/other{}?wait=1h", is_poll=True)),
     "log-polls": Column(1000, clients("/v1/logs/other{}?wait=1h", is_poll=True)),
     "log-streams": Column(1000, clients("/v1/logs/other{}", is_stream=True)),
-    "groups": Column(50, groups, is_periodic=True),
+    "groups": Column(50, groups),
     "connections": Column(1000, clients(MAP + "/key")),
     "tokens": Column(100, tokens, has_tokens=True),
 }

@@ -32,7 +32,8 @@ struct CoreHangUpTests {
     for client in clients { if isReset { client.reset() } else { client.end() } }
     cluster.advance(1_000)
     #expect(clients.allSatisfy { $0.isGone })
-    cluster.advance(6_000)
+    // The owner keeps a relayed poll until its second interval ends, after 16 s.
+    cluster.advance(6_500)
     #expect(cluster.nodes.map(Self.pending).allSatisfy { $0 == 0 })
     cluster.checkAtRest()
   }

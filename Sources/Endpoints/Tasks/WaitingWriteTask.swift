@@ -15,15 +15,15 @@ final class WaitingWriteTask: RequestTask {
   var replyTo: ReplyTarget = .nobody
   private var operation: Operation
   private var memory: Scratch = Scratch(capacity: 256)
-  /// When the client's wait ends, and until when failed attempts are repeated (monotonic milliseconds).
+  /// When the client's wait begins and ends, and until when failed attempts are repeated (monotonic milliseconds).
+  private let since: UInt64
   private let deadline: UInt64
   private let timeout: UInt64
   private var retryDeadline: UInt64
   /// The result of an attempt that may have been applied.
   private var unknown: SavedFailure?
 
-  /// Milliseconds that one attempt waits at the owner, and nanoseconds between failed attempts.
-  private static var interval: UInt64 { 2000 }
+  /// Nanoseconds between failed attempts.
   private static var retryInterval: UInt64 { 20_000_000 }
 
   init(_ request: Operation, _ context: inout some TaskHost) throws(Problem) {
@@ -35,7 +35,8 @@ final class WaitingWriteTask: RequestTask {
     }
     operation = request
     if !operation.hasOptions { (operation.hasOptions, operation.options) = (true, OperationOptions()) }
-    deadline = context.monotonicMilliseconds + (operation.options.range.map { WriteWait($0).milliseconds } ?? 0)
+    since = context.monotonicMilliseconds
+    deadline = since + (operation.options.range.map { WriteWait($0).milliseconds } ?? 0)
     timeout = UInt64(operation.options.timeout > 0 ? Int(operation.options.timeout) : context.limits.writeTimeout)
     retryDeadline = context.monotonicMilliseconds + timeout
     operation.copyBytes(to: &memory)
@@ -61,15 +62,17 @@ final class WaitingWriteTask: RequestTask {
 
   private func attempt(isCancelled: Bool, _ context: inout some TaskHost) {
     let now: UInt64 = context.monotonicMilliseconds
+    let destination: Int = withUnsafePointer(to: operation) { context.destination(of: $0) }
     if operation.isWaitingWrite {
-      let wait: UInt64 = isCancelled ? 0 : min(Self.interval, deadline - min(deadline, now))
+      // Only this node's cores are told when the client hangs up.
+      let interval: UInt64 = destination < 0 ? RelayedPoll.interval(after: now - since) : .max
+      let wait: UInt64 = isCancelled ? 0 : min(interval, deadline - min(deadline, now))
       operation.options.range = WriteWait(milliseconds: wait, isCancelled: isCancelled).range
       operation.options.timeout = UInt32(wait + max(1, max(retryDeadline, min(deadline, now + timeout), now) - now))
     }
     let client: ConnectionID? = replyTo.connection
     let connection: UnsafeMutablePointer<Connection>? = client.flatMap { context.connections.find($0) }
     let result: OperationResult? = withUnsafePointer(to: operation) {
-      let destination: Int = context.destination(of: $0)
       // A result that this node has to drop would cost its messages an attempt.
       if $0.pointee.kind == .takeMessages, destination < 0, !isCancelled, !context.hasCapacity(forResponse: .max) {
         return OperationResult(.overloaded)

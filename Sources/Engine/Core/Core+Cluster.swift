@@ -85,7 +85,10 @@ extension Core {
     // After a stall that was long ago. The writes that have queued up since must be refused, not applied minutes late.
     if !hasLease { shard.cluster.leaseLost = min(monotonic, shard.cluster.leaseEnd) }
     // Those who wait for news would hear none from now on.
-    if !hasLease { operations.readers.wakeAll { _ in true } }
+    if !hasLease {
+      operations.readers.wakeAll { _ in true }
+      operations.lines.noteOwnersChanged()
+    }
     // What waited for the lease goes on.
     if hasLease { operations.retryOwners(shard.cluster.routes) }
   }

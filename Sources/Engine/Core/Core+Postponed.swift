@@ -17,7 +17,7 @@ extension Core {
     if tasks.areInUse { endpoints.serveWorkers(&self) }
     // Whoever waits still has nothing to hear of: its time may be over.
     if operations.readers.hasWoken { retryWoken() }
-    if operations.lines.hasChanges {
+    if monotonic >= operations.lines.deadline {
       for token in operations.lines.advance(&operations.postponed, keyspace, shard) {
         complete(token, OperationResult(status: .accepted))
       }

@@ -104,11 +104,14 @@ extension Core {
     if operations.zoneReads.isEnabled, operation.pointee.kind.isWrite {
       operations.zoneReads.noteSentWrite(token, to: operation.pointee.key.partition, operations.postponed)
     }
-    if RelayedPoll.needsRenewal(operation) {
+    if RelayedPoll.needsRenewal(operation), let since: UInt64 = operations.postponed.find(token)?.pointee.since,
+      case let interval = RelayedPoll.interval(after: monotonicMilliseconds - since),
+      operation.pointee.options.timeout > interval
+    {
       var poll = operation.pointee
-      poll.options.timeout = RelayedPoll.interval
+      poll.options.timeout = UInt32(interval)
       let frame = withUnsafePointer(to: poll) { write($0, token, to: link) }
-      frame.pointee.entries[frame.pointee.count - 1].renewal = monotonicMilliseconds + UInt64(RelayedPoll.interval / 2)
+      frame.pointee.entries[frame.pointee.count - 1].renewal = monotonicMilliseconds + RelayedPoll.firstInterval / 2
       return frame
     }
     var form = RequestForm(operation)

@@ -5,10 +5,14 @@ import Wire
 ///
 /// No frame cancels an operation, so the owner would keep the poll for up to an hour after its client has gone. It is
 /// therefore asked to wait for one interval at a time, and asked again while the client still waits.
-enum RelayedPoll {
-  /// Milliseconds that the owner is asked to wait at most. Below the default `Limits.halfCloseTimeout`, so that a
-  /// client that has half-closed gets the owner's result.
-  static var interval: UInt32 { 4_000 }
+package enum RelayedPoll {
+  /// The first interval, in milliseconds. Below the default `Limits.halfCloseTimeout`, so that a client that has
+  /// half-closed gets the owner's result.
+  static var firstInterval: UInt64 { 4_000 }
+
+  /// Milliseconds that the owner is asked to wait at most, once the client has waited for `elapsed`. The intervals
+  /// grow, so an hour takes six of them, and an abandoned poll lasts at most three times as long as its client waited.
+  package static func interval(after elapsed: UInt64) -> UInt64 { max(firstInterval, 3 * elapsed) }
 
   /// Whether an operation may wait at its owner for a change or a worker. Pulling a job doesn't count: its reply must
   /// not be dropped.
@@ -19,10 +23,10 @@ enum RelayedPoll {
     return kind.isWrite ? kind != .finishJob : !kind.concernsJobs && operation.pointee.options.timeout > 0
   }
 
-  /// Whether an operation is a read that would wait for longer than the interval.
+  /// Whether an operation is a read that would wait for longer than the first interval.
   @inline(__always)
   static func needsRenewal(_ operation: UnsafePointer<Operation>) -> Bool {
-    guard operation.pointee.hasOptions, operation.pointee.options.timeout > interval else { return false }
+    guard operation.pointee.hasOptions, operation.pointee.options.timeout > firstInterval else { return false }
     let kind = operation.pointee.kind
     return operation.pointee.mayLongPoll && !kind.isWrite && !kind.concernsJobs
   }

@@ -36,8 +36,8 @@ struct OperationState: ~Copyable {
   @inline(__always) func deadline(now: UInt64) -> UInt64 {
     var next = min(queue.nextTry, lastWordsDue)
     if let wheel = postponed.deadline { next = min(next, wheel * 1_000_000) }
-    if readers.hasWoken || lines.hasChanges || jobs.hasWoken { return 0 }
-    next = min(next, jobs.deadline)
+    if readers.hasWoken || jobs.hasWoken { return 0 }
+    next = min(next, min(jobs.deadline, lines.deadline))
     if !queue.backlog.isEmpty { next = min(next, queue.backlog.deadline()) }
     if !copyRequests.isEmpty || !readers.awaitingRevision.isEmpty { next = min(next, now + 5_000_000) }
     return next

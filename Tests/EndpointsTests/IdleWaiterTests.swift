@@ -1,0 +1,87 @@
+import Testing
+
+@testable import Basics
+@testable import Engine
+@testable import EngineTestSupport
+
+@Suite("Requests that wait for a long time")
+struct IdleWaiterTests {
+  private static func send(_ node: TestNode, _ method: String, _ target: String, body: String? = nil) -> TestClient {
+    let client = node.connect()
+    client.send(request(method, target, body: body))
+    return client
+  }
+
+  /// Three nodes, of which the first owns all partitions.
+  private static func cluster() -> TestCluster {
+    let cluster = TestCluster(3, factor: 3, owner: 0)
+    cluster.settle()
+    _ = send(cluster.nodes[0], "PUT", "/v1/logs/jobs?group=g", body: "{}")
+    _ = send(cluster.nodes[0], "PUT", "/lock?ttl=1h", body: "holder")
+    cluster.advance(100)
+    return cluster
+  }
+
+  private static let take = "/v1/logs/jobs?group=g&op=take&wait=1h"
+
+  private static func lock(_ node: TestNode, _ holder: String) -> TestClient {
+    let client = node.connect()
+    client.send(request("PUT", "/lock?ttl=1h&wait=1h", "If-None-Match: *", body: holder))
+    return client
+  }
+
+  @Test("waiting takes cost their own node no attempts")
+  func localTakes() {
+    let cluster = Self.cluster()
+    let workers = (0..<10).map { _ in Self.send(cluster.nodes[0], "POST", Self.take, body: "") }
+    cluster.advance(100)
+    let tokens = cluster.nodes[0].cores[0].operations.postponed.tokens
+    cluster.advance(20_000)
+    let later = cluster.nodes[0].cores[0].operations.postponed.tokens
+    #expect(tokens.count == 10 && later == tokens)
+    _ = Self.send(cluster.nodes[0], "POST", "/v1/logs/jobs", body: "job")
+    cluster.advance(100)
+    #expect(workers.map { $0.text.contains("\"job\"") } == [true] + repeatElement(false, count: 9))
+  }
+
+  @Test("relayed takes and polls are renewed less and less often")
+  func relayedWaits() {
+    let cluster = Self.cluster()
+    let before = cluster.nodes[1].cores[0].shard.metrics.value(.relayed)
+    let worker = Self.send(cluster.nodes[1], "POST", Self.take, body: "")
+    let reader = Self.send(cluster.nodes[1], "GET", "/k?wait=1h&read=committed")
+    cluster.advance(40_000)
+    let relayed = cluster.nodes[1].cores[0].shard.metrics.value(.relayed) - before
+    #expect(relayed == 6)
+    _ = Self.send(cluster.nodes[0], "POST", "/v1/logs/jobs", body: "job")
+    _ = Self.send(cluster.nodes[0], "PUT", "/k", body: "v")
+    cluster.advance(100)
+    #expect(worker.text.contains("\"job\"") && reader.takeAnswers().map(\.text) == ["v"])
+  }
+
+  @Test("the waiters of a silent node delay a line by two seconds in all", arguments: [false, true])
+  func deadWaiters(isLock: Bool) {
+    let cluster = Self.cluster()
+    func wait(at node: Int) -> TestClient {
+      defer { cluster.advance(10) }
+      return isLock ? Self.lock(cluster.nodes[node], "n\(node)") : Self.send(cluster.nodes[node], "POST", Self.take)
+    }
+    let waiters = (0..<20).map { _ in wait(at: 1) } + [wait(at: 2)]
+    cluster.advance(20_000)
+    cluster.hold(0, 1)
+    cluster.holdsNew = true
+    _ = Self.send(cluster.nodes[0], isLock ? "DELETE" : "POST", isLock ? "/lock" : "/v1/logs/jobs", body: "")
+    cluster.advance(2_200)
+    #expect(waiters.last?.takeAnswers().map(\.status) == [isLock ? 201 : 200])
+  }
+
+  @Test("a waiter gets a lock whose time to live a plain put has shortened")
+  func shortenedLock() {
+    let cluster = Self.cluster()
+    let waiter = Self.lock(cluster.nodes[0], "waiter")
+    cluster.advance(10_000)
+    _ = Self.send(cluster.nodes[0], "PUT", "/lock?ttl=1s", body: "holder")
+    cluster.advance(2_200)
+    #expect(waiter.takeAnswers().map(\.status) == [201])
+  }
+}
