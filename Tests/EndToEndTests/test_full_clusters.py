@@ -99,9 +99,9 @@ def test_a_cache_of_large_values_keeps_taking_writes(cluster):
     nodes, value = start_small(cluster, "--evict", "lru"), bytes(1 << 20)
 
     def write(number):
-        return put_all(nodes[number % HOSTS], [f"/large{number}"], value)[0]
+        return put_all(nodes[number % HOSTS], [f"/large{number}?timeout=25s"], value)[0]
 
     with ThreadPoolExecutor(40) as pool:
         seen = list(pool.map(write, range(600)))
-    assert 507 not in seen and seen.count(201) > 0.95 * len(seen)
+    assert set(seen) == {201}
     assert set(put_all(nodes[0], [f"/small{number}" for number in range(2000)], b"v")) == {201}
