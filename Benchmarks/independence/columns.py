@@ -34,10 +34,11 @@ def logs(node: Node, numbers: range) -> None:
     stored("PUT", "/v1/logs/other{}", '{"keep":{"messages":20,"age":"1h"}}')(node, numbers[::10])
 
 
-def clients(target: str, is_stream: bool = False, is_poll: bool = False, method: str = "GET") -> Growth:
+def clients(target: str, is_stream: bool = False, is_poll: bool = False, method: str = "GET",
+            fields: str = "") -> Growth:
     def grow(node: Node, numbers: range) -> None:
         for start in range(0, len(numbers), 50):
-            added = [node.add_bystander(target.format(number), is_stream, method)
+            added = [node.add_bystander(target.format(number), is_stream, method, fields)
                      for number in numbers[start:start + 50]]
             if not is_poll:
                 for connection in added:
@@ -52,6 +53,12 @@ def groups(node: Node, numbers: range) -> None:
     """Each group has a log of its own, and a waiting take."""
     stored("PUT", "/v1/logs/other{}?group=workers", "{}")(node, numbers)
     clients("/v1/logs/other{}?group=workers&op=take&wait=1h", is_poll=True, method="POST")(node, numbers)
+
+
+def locks(node: Node, numbers: range) -> None:
+    """Each lock has a holder and a waiter."""
+    stored("PUT", MAP + "/other{}?ttl=2h", "holder")(node, numbers)
+    clients(MAP + "/other{}?ttl=2h&wait=1h", is_poll=True, method="PUT", fields="If-None-Match: *\r\n")(node, numbers)
 
 
 def tokens(node: Node, numbers: range) -> None:
@@ -87,6 +94,7 @@ COLUMNS = {
     "log-polls": Column(1000, clients("/v1/logs/other{}?wait=1h", is_poll=True)),
     "log-streams": Column(1000, clients("/v1/logs/other{}", is_stream=True)),
     "groups": Column(50, groups),
+    "locks": Column(100, locks),
     "connections": Column(1000, clients(MAP + "/key")),
     "tokens": Column(100, tokens, has_tokens=True),
 }

@@ -80,10 +80,10 @@ class Node:
             for _ in chunk:
                 self.client.receive()
 
-    def add_bystander(self, target: str, is_stream: bool, method: str = "GET") -> Connection:
+    def add_bystander(self, target: str, is_stream: bool, method: str = "GET", fields: str = "") -> Connection:
         """Sends a request on a connection that must stay open, and must stay silent unless it is a stream."""
         connection = self._resources.enter_context(self.connect())
-        connection.send(self.request(method, target, fields="Accept: text/event-stream\r\n" if is_stream else ""))
+        connection.send(self.request(method, target, fields="Accept: text/event-stream\r\n" if is_stream else fields))
         self._bystanders.register(connection.socket, select.POLLRDHUP | (0 if is_stream else select.POLLIN))
         return connection
 

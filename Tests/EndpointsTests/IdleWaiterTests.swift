@@ -52,7 +52,8 @@ struct IdleWaiterTests {
     let reader = Self.send(cluster.nodes[1], "GET", "/k?wait=1h&read=committed")
     cluster.advance(40_000)
     let relayed = cluster.nodes[1].cores[0].shard.metrics.value(.relayed) - before
-    #expect(relayed == 6)
+    // Attempts of the take end after 2, 8 and 32 s, and those of the poll after 4 and 16 s.
+    #expect(relayed == 7)
     _ = Self.send(cluster.nodes[0], "POST", "/v1/logs/jobs", body: "job")
     _ = Self.send(cluster.nodes[0], "PUT", "/k", body: "v")
     cluster.advance(100)
@@ -73,6 +74,35 @@ struct IdleWaiterTests {
     _ = Self.send(cluster.nodes[0], isLock ? "DELETE" : "POST", isLock ? "/lock" : "/v1/logs/jobs", body: "")
     cluster.advance(2_200)
     #expect(waiters.last?.takeAnswers().map(\.status) == [isLock ? 201 : 200])
+  }
+
+  @Test("a long wait keeps neither the frames of other operations nor their slots")
+  func framesOfLongWaits() {
+    let cluster = Self.cluster()
+    let workers = (0..<20).map { _ in Self.send(cluster.nodes[1], "POST", Self.take) }
+    let writer = cluster.nodes[1].connect()
+    for _ in 0..<600 {
+      writer.send(request("PUT", "/k", [], bytes(1000)))
+      cluster.advance(20)
+    }
+    #expect(writer.takeAnswers().count { $0.status < 300 } == 600 && workers.allSatisfy { $0.receivedCount == 0 })
+    let link = cluster.nodes[1].cores[0].links.all.first { $0.pointee.operations > 0 }!
+    #expect(link.pendingFrames.map(\.pointee.capacity).reduce(0, +) < 20 * 256 && link.pointee.flight.count < 100)
+  }
+
+  @Test("a retried request still waits when its first attempt has ended", arguments: [0, 1])
+  func retriedRequest(node: Int) {
+    let cluster = Self.cluster()
+    let clients = (0..<2).map { _ in cluster.nodes[node].connect() }
+    for client in clients {
+      client.send(request("POST", Self.take, "Idempotency-Key: once"))
+      cluster.advance(100)
+    }
+    clients[0].reset()
+    cluster.advance(10_000)
+    _ = Self.send(cluster.nodes[0], "POST", "/v1/logs/jobs", body: "job")
+    cluster.advance(100)
+    #expect(clients[1].text.contains("\"job\""))
   }
 
   @Test("a waiter gets a lock whose time to live a plain put has shortened")

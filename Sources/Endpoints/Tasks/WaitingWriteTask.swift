@@ -65,7 +65,7 @@ final class WaitingWriteTask: RequestTask {
     let destination: Int = withUnsafePointer(to: operation) { context.destination(of: $0) }
     if operation.isWaitingWrite {
       // Only this node's cores are told when the client hangs up.
-      let interval: UInt64 = destination < 0 ? RelayedPoll.interval(after: now - since) : .max
+      let interval: UInt64 = destination < 0 ? RelayedPoll.interval(after: now - since, isWrite: true) : .max
       let wait: UInt64 = isCancelled ? 0 : min(interval, deadline - min(deadline, now))
       operation.options.range = WriteWait(milliseconds: wait, isCancelled: isCancelled).range
       operation.options.timeout = UInt32(wait + max(1, max(retryDeadline, min(deadline, now + timeout), now) - now))

@@ -21,12 +21,14 @@ struct LinkFrame {
   var count = 0
   var remaining = 0
   private(set) var entries: UnsafeMutablePointer<Entry>
-  private var entryCapacity = 16
+  private var entryCapacity: Int
   /// The value that follows the frame: staged for a log, or a block of the frame's own.
   var staged: StagedValue?
   var block: UnsafeMutableRawPointer?
   var valueCount = 0
   var isLong = false
+  /// Whether its only operation may wait for minutes; see `RelayedPoll.isLong`.
+  var isLongWait: Bool = false
   /// The partition of all its operations, if it has a value to interleave or must stay behind one.
   var partition: PartitionID?
   /// Of a long operation that wasn't executed and is to be sent again: who waits, and the version of the topology
@@ -38,8 +40,8 @@ struct LinkFrame {
   /// Bytes of an ordinary frame; a larger operation gets a frame of its own.
   static var blockCount: Int { 64 << 10 }
 
-  init(capacity: Int) {
-    self.capacity = capacity
+  init(capacity: Int, entries count: Int = 16) {
+    (self.capacity, entryCapacity) = (capacity, count)
     // With a larger alignment, glibc does not reuse freed blocks, and the heap grows by hundreds of frames.
     base = .allocate(byteCount: capacity, alignment: 16)
     entries = .allocate(capacity: entryCapacity)

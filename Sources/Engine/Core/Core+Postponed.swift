@@ -90,6 +90,7 @@ extension Core {
       return shard.drop(waiter)
     }
     operation.pointee.isRelayed = waiter.isRelayed
+    operation.pointee.endWaitEarly()
     let place = Destination(rawValue: destination(of: operation))
     if place.rawValue < 0 {
       // A long poll that was woken came before all that is held.

@@ -127,7 +127,11 @@ extension Core {
     }
     if cursor.isMalformed { return refuse(connection, .malformed) }
     guard request.pointee.remaining == 0 else { return }
-    link.pointee.flight[Int(frame.id - link.pointee.flightStart)] = nil
+    if request.pointee.isLongWait {
+      link.pointee.longWaits[frame.id] = nil
+    } else {
+      link.pointee.flight[Int(frame.id - link.pointee.flightStart)] = nil
+    }
     link.pointee.bytes -= request.pointee.end - FrameLayout.headCount + request.pointee.valueCount
     drop(request)
   }

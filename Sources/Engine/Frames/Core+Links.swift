@@ -257,15 +257,15 @@ extension Core {
     let values = [link.pointee.value, link.pointee.pausedValue]
     (link.pointee.pausedValue, link.pointee.interleaved) = (nil, [])
     for case let value? in values { abandon(value, link) }
-    let flight = link.pointee.flight
+    let flight = link.sentFrames
     let queue = link.pointee.queue
-    link.pointee.flight = []
+    (link.pointee.flight, link.pointee.longWaits) = ([], [:])
     link.pointee.flightStart = 1
     link.pointee.nextID = 1
     link.pointee.queue = []
     link.pointee.bytes = 0
     link.pointee.operations = 0
-    for case let frame? in flight {
+    for frame in flight {
       end(frame, isUnexecuted: executed.map { frame.pointee.id > $0 } ?? false)
     }
     for frame in queue { end(frame, isUnexecuted: true) }

@@ -96,8 +96,10 @@ extension Core {
   private mutating func write(
     _ operation: UnsafePointer<Operation>, _ token: WaitToken, to link: UnsafeMutablePointer<Link>
   ) -> UnsafeMutablePointer<LinkFrame> {
+    var isLongWait: Bool = false
     if RelayedPoll.mayWait(operation) {
       operations.postponed.markRelayedPoll(token)
+      isLongWait = RelayedPoll.isLong(operation)
     } else {
       operations.queue.relayed(operation, token, shard)
     }
@@ -131,7 +133,8 @@ extension Core {
     }
     var frame: UnsafeMutablePointer<LinkFrame>!
     form.write { room in
-      frame = link.frame(behind: isBehind ? partition : nil, room: room)
+      let behind: PartitionID? = isBehind ? partition : nil
+      frame = isLongWait ? link.frameForLongWait(behind: behind, room: room) : link.frame(behind: behind, room: room)
       defer { frame.pointee.add(token, room: room) }
       link.pointee.bytes += room
       return frame.pointee.base + frame.pointee.end
@@ -175,7 +178,8 @@ extension Core {
     let length = frame.pointee.end
     frame.pointee.id = link.pointee.nextID
     link.pointee.nextID += 1
-    link.pointee.flight.append(frame)
+    link.pointee.flight.append(frame.pointee.isLongWait ? nil : frame)
+    if frame.pointee.isLongWait { link.pointee.longWaits[frame.pointee.id] = frame }
     FrameLayout.seal(
       base, length: length, .request, isLong: frame.pointee.isLong, isForwarded: true, count: frame.pointee.count,
       id: frame.pointee.id, connection.pointee.peer!.pointee.outgoing)

@@ -23,6 +23,16 @@ extension UnsafeMutablePointer where Pointee == Link {
     return frame
   }
 
+  /// A frame that has space for only one operation, so that its long wait keeps no other memory allocated.
+  @inline(never)
+  func frameForLongWait(behind partition: PartitionID?, room: Int) -> UnsafeMutablePointer<LinkFrame> {
+    let frame: UnsafeMutablePointer<LinkFrame> = .allocate(capacity: 1)
+    frame.initialize(to: LinkFrame(capacity: FrameLayout.headCount + room, entries: 1))
+    (frame.pointee.partition, frame.pointee.isLongWait) = (partition, true)
+    pointee.queue.append(frame)
+    return frame
+  }
+
   /// The value of a relayed put that has no reply yet.
   func value(of base: Delta.Base) -> UnsafeRawBufferPointer? {
     guard case .relayed(pointee.session, let id, let index) = base,

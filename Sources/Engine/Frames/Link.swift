@@ -53,6 +53,8 @@ package struct Link {
   var queue: [UnsafeMutablePointer<LinkFrame>] = []
   var flight: [UnsafeMutablePointer<LinkFrame>?] = []
   var flightStart: UInt64 = 1
+  /// The frames with `isLongWait`, by id. In `flight`, each would keep the slots of all later frames.
+  var longWaits: [UInt64: UnsafeMutablePointer<LinkFrame>] = [:]
   /// Bytes of all frames, and operations that wait for results.
   var bytes = 0
   var operations = 0
@@ -109,7 +111,7 @@ package struct Link {
 
   /// Frees its frames and what is received, when the core ends with operations under way.
   mutating func freeFrames() {
-    for case let frame? in queue + flight {
+    for case let frame? in queue + flight + Array(longWaits.values) {
       frame.pointee.deallocate()
       frame.deallocate()
     }
@@ -136,7 +138,14 @@ extension UnsafeMutablePointer where Pointee == Link {
   }
 
   /// The frames that are sent or queued, and wait for results.
-  var pendingFrames: [UnsafeMutablePointer<LinkFrame>] { pointee.flight.compactMap { $0 } + pointee.queue }
+  var pendingFrames: [UnsafeMutablePointer<LinkFrame>] { sentFrames + pointee.queue }
+
+  /// Those that are sent, oldest first.
+  var sentFrames: [UnsafeMutablePointer<LinkFrame>] {
+    let frames: [UnsafeMutablePointer<LinkFrame>] = pointee.flight.compactMap { $0 }
+    return pointee.longWaits.isEmpty
+      ? frames : (frames + pointee.longWaits.values).sorted { $0.pointee.id < $1.pointee.id }
+  }
 
   /// The operations in those frames that have no result yet.
   func unansweredOperations(in topology: Topology) -> [RelayedOperation] {
@@ -151,8 +160,9 @@ extension UnsafeMutablePointer where Pointee == Link {
 
   /// The frame of this id that still waits for results.
   func frame(_ id: UInt64) -> UnsafeMutablePointer<LinkFrame>? {
-    guard id >= pointee.flightStart, id - pointee.flightStart < UInt64(pointee.flight.count) else { return nil }
-    return pointee.flight[Int(id - pointee.flightStart)]
+    let index: UInt64 = id &- pointee.flightStart
+    if index < UInt64(pointee.flight.count), let frame = pointee.flight[Int(index)] { return frame }
+    return pointee.longWaits[id]
   }
 }
 

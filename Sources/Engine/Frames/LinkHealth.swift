@@ -98,7 +98,7 @@ extension Link {
   func extendReads(_ pending: inout PostponedOperations, to deadline: UInt64, _ peer: UnsafePointer<PeerState>) {
     let isPaused = pausedValue != nil || peer.pointee.pausedLong != nil || peer.pointee.pausedRecord != nil
     guard value != nil || peer.pointee.isInValue || isPaused else { return }
-    for case let frame? in flight {
+    for case let frame? in flight + Array(longWaits.values) {
       for entry in UnsafeBufferPointer(start: frame.pointee.entries, count: frame.pointee.count) where !entry.isDone {
         if pending.find(entry.token)?.pointee.kind.isWrite == false { pending.extend(entry.token, to: deadline) }
       }

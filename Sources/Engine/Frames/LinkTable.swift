@@ -21,7 +21,7 @@ package struct LinkTable: ~Copyable {
   func checkInvariants() -> String? {
     for (index, link) in all.enumerated() {
       if link.pointee.index != index { return "link \(index) thinks that it is \(link.pointee.index)" }
-      let waiting = link.pointee.queue.count + link.pointee.flight.count { $0 != nil }
+      let waiting = link.pendingFrames.count
       if waiting == 0, link.pointee.operations != 0 { return "link \(index) waits for operations that it didn't send" }
     }
     return nil

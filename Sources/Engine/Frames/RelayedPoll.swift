@@ -12,7 +12,15 @@ package enum RelayedPoll {
 
   /// Milliseconds that the owner is asked to wait at most, once the client has waited for `elapsed`. The intervals
   /// grow, so an hour takes six of them, and an abandoned poll lasts at most three times as long as its client waited.
-  package static func interval(after elapsed: UInt64) -> UInt64 { max(firstInterval, 3 * elapsed) }
+  package static func interval(after elapsed: UInt64, isWrite: Bool = false) -> UInt64 {
+    max(isWrite ? firstInterval / 2 : firstInterval, 3 * elapsed)
+  }
+
+  /// Whether an operation that `mayWait` is a later attempt, which may stay at its owner for many minutes.
+  static func isLong(_ operation: UnsafePointer<Operation>) -> Bool {
+    guard operation.pointee.isWaitingWrite else { return needsRenewal(operation) }
+    return WriteWait(operation.pointee.options.range!).milliseconds > firstInterval
+  }
 
   /// Whether an operation may wait at its owner for a change or a worker. Pulling a job doesn't count: its reply must
   /// not be dropped.

@@ -28,6 +28,12 @@ extension Operation {
     (kind == .put || kind == .takeMessages) && hasOptions && options.range != nil
   }
 
+  /// Makes a waiting write that was held return at once. Its task knows how much of the wait is left.
+  mutating func endWaitEarly() {
+    guard isWaitingWrite, WriteWait(options.range!).milliseconds > 0 else { return }
+    options.range = WriteWait(milliseconds: 1).range
+  }
+
   /// Identifies a request across its attempts. Tickets show it as a positive decimal number.
   var waiterID: UInt64 { xxh3(options.idempotencyKey.baseAddress, count: options.idempotencyKey.count, seed: 0) >> 1 }
 }

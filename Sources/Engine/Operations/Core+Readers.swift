@@ -48,7 +48,7 @@ extension Core {
       && (isFree && isNext
         || keyspace.wasGranted(operation, group: group, &shard))
     guard !proceeds, wait.milliseconds > 0 else {
-      operations.lines.leave(id, key, group: group)
+      operations.lines.leave(id, key, group: group, now: now, &operations.postponed)
       if proceeds { return withUnsafePointer(to: write) { perform($0, target) } }
       return wait.isCancelled ? OperationResult(status: .accepted) : withUnsafePointer(to: write) { deny($0, target) }
     }
@@ -58,7 +58,7 @@ extension Core {
     let token: WaitToken = operations.postponed.add(
       target(&self), .message, write.kind, key.partition, deadline: now + wait.milliseconds, now: now,
       result: OperationResult(status: .accepted))
-    operations.lines.join(id, key, group: group, token, deadline: now + wait.milliseconds, now: now)
+    operations.lines.join(id, key, group: group, token, deadline: now + wait.milliseconds, operations.postponed)
     return nil
   }
 
