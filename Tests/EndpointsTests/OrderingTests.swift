@@ -89,6 +89,16 @@ struct OrderingTests {
     }
   }
 
+  @Test("a read from the end of a log does not see the append behind it", arguments: [0, 1])
+  func tailRead(core: Int) {
+    let node = TestNode(cores: 2)
+    let client = node.connect(core)
+    let (append, read) = (request("POST", "/v1/logs/l", body: "m"), request("GET", "/v1/logs/l?from=-1"))
+    client.send(append + read + append)
+    node.settle()
+    #expect(client.takeAnswers().map { $0.text.contains("\"last\":1") } == [false, true, false])
+  }
+
   @Test("a read follows a write even if only the core of the key has a lease")
   func coresDisagreeOnLease() {
     let cluster = TestCluster(3, cores: 2, factor: 3)

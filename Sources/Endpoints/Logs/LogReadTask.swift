@@ -85,6 +85,8 @@ final class LogReadTask: HTTPTask, RequestTask {
     if isStream {
       stream = StreamedResponse(entry, for: self, defersHead: reader.range.from == .max, &context)
       guard stream != nil else { return }
+    } else if reader.readsTail {
+      entry.holdLaterRequests()
     }
     read(&context)
   }

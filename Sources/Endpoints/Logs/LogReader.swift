@@ -76,6 +76,9 @@ struct LogReader {
   /// Whether a page has a cursor: the client has asked for one, or has sent one.
   var wantsCursor: Bool { hasCursorIDs || generation != nil }
 
+  /// Whether it has to find the end of the log before it can read.
+  var readsTail: Bool { tail != nil }
+
   /// Milliseconds that the next read may wait.
   var wait: UInt64 { isProbing || readsCopy || tail != nil ? 0 : timeout }
   var readsCopy: Bool { source == .copy || source == .fallback }

@@ -28,5 +28,5 @@ extension RequestHead {
 extension BatchEntry {
   /// Makes the connection's later requests wait for this one, which may take several attempts. They would otherwise
   /// overtake it, and their unsent responses could hold the memory that its own needs.
-  func holdLaterRequests() { connection.pointee.barrier = .spanningWrite }
+  package func holdLaterRequests() { connection.pointee.barrier = .spanningWrite }
 }
