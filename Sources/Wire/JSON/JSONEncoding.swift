@@ -39,43 +39,85 @@ package struct JSONEncoding: Equatable, Sendable {
   /// was, which the scanner refuses.
   package func decode(_ text: UnsafeRawBufferPointer) -> [UInt8] {
     if let part = part(of: text) { return [UInt8](part) }
-    var decoded: [UInt8] = []
-    decoded.reserveCapacity(text.count)
-    var high: UInt32 = 0  // the first surrogate of a pair
-    var at = markCount
-    while at + 1 < text.count {
-      let (first, second) = (UInt32(text[at]), UInt32(text[at + 1]))
-      let unit = form == .utf16Little ? first | second << 8 : first << 8 | second
-      at += 2
-      let isLow = unit & 0xFC00 == 0xDC00
-      guard isLow == (high != 0) else { return [UInt8](text) }
-      if unit & 0xFC00 == 0xD800 {
-        high = unit
+    guard text.count % 2 == 0 else { return [UInt8](text) }
+    var isValid: Bool = false
+    let decoded: [UInt8] = Array(unsafeUninitializedCapacity: text.count / 2 * 3) { output, count in
+      isValid = decodeUnits(text, to: output, count: &count)
+    }
+    return isValid ? decoded : [UInt8](text)
+  }
+
+  /// Returns false at an unpaired surrogate. A unit takes at most three bytes of the output.
+  private func decodeUnits(
+    _ text: UnsafeRawBufferPointer, to output: UnsafeMutableBufferPointer<UInt8>, count: inout Int
+  ) -> Bool {
+    var (offset, written): (Int, Int) = (markCount, 0)
+    func take() -> UInt32 {
+      offset &+= 2
+      return UInt32(ordered(text.loadUnaligned(fromByteOffset: offset &- 2, as: UInt16.self)))
+    }
+    func put(_ byte: UInt32) {
+      output[written] = UInt8(truncatingIfNeeded: byte)
+      written &+= 1
+    }
+    while offset < text.count {
+      var scalar: UInt32 = take()
+      if scalar < 0x80 {
+        put(scalar)
         continue
       }
-      JSONEncoding.append(isLow ? 0x10000 + (high & 0x3FF) << 10 + unit & 0x3FF : unit, to: &decoded)
-      high = 0
+      if scalar & 0xF800 == 0xD800 {
+        guard scalar < 0xDC00, offset < text.count, case let low = take(), low & 0xFC00 == 0xDC00 else { return false }
+        scalar = 0x10000 &+ (scalar & 0x3FF) << 10 &+ low & 0x3FF
+        put(0xF0 | scalar >> 18)
+        put(0x80 | scalar >> 12 & 0x3F)
+      } else if scalar >= 0x800 {
+        put(0xE0 | scalar >> 12)
+      }
+      put(scalar < 0x800 ? 0xC0 | scalar >> 6 : 0x80 | scalar >> 6 & 0x3F)
+      put(0x80 | scalar & 0x3F)
     }
-    return at == text.count && high == 0 ? decoded : [UInt8](text)
+    count = written
+    return true
   }
 
   /// A valid text of UTF-8 without a mark, written in this encoding.
   package func encode(_ text: [UInt8]) -> [UInt8] {
     if isPlain { return text }
     if form == .utf8 { return [0xEF, 0xBB, 0xBF] + text }
-    var encoded: [UInt8] = []
-    encoded.reserveCapacity(2 * text.count + 2)
-    func append(_ unit: UInt16) {
-      let (low, high) = (UInt8(truncatingIfNeeded: unit), UInt8(truncatingIfNeeded: unit >> 8))
-      encoded += form == .utf16Little ? [low, high] : [high, low]
+    return Array(unsafeUninitializedCapacity: 2 * text.count + 2) { output, count in
+      count = encodeUnits(text, to: UnsafeMutableRawBufferPointer(output))
     }
-    if isMarked { append(0xFEFF) }
-    for unit in String(decoding: text, as: UTF8.self).utf16 { append(unit) }
-    return encoded
   }
 
-  private static func append(_ scalar: UInt32, to text: inout [UInt8]) {
-    // Surrogates come in pairs here, so it is a scalar.
-    text.append(contentsOf: UTF8.encode(Unicode.Scalar(scalar).unsafelyUnwrapped).unsafelyUnwrapped)
+  /// Returns the bytes written: at most two for each byte of the text, and the mark.
+  private func encodeUnits(_ text: [UInt8], to output: UnsafeMutableRawBufferPointer) -> Int {
+    var (offset, written): (Int, Int) = (0, 0)
+    func put(_ unit: UInt32) {
+      output.storeBytes(of: ordered(UInt16(truncatingIfNeeded: unit)), toByteOffset: written, as: UInt16.self)
+      written &+= 2
+    }
+    if isMarked { put(0xFEFF) }
+    while offset < text.count {
+      let first: UInt8 = text[offset]
+      offset &+= 1
+      if first < 0x80 {
+        put(UInt32(first))
+        continue
+      }
+      let length: Int = (~first).leadingZeroBitCount
+      var scalar: UInt32 = UInt32(first & 0x7F >> length)
+      for _ in 1..<length {
+        scalar = scalar << 6 | UInt32(text[offset] & 0x3F)
+        offset &+= 1
+      }
+      if scalar >= 0x10000 { put(0xD800 | (scalar &- 0x10000) >> 10) }
+      put(scalar >= 0x10000 ? 0xDC00 | scalar & 0x3FF : scalar)
+    }
+    return written
   }
+
+  /// Converts a unit between the byte order of the text and that of the processor.
+  @inline(always)
+  private func ordered(_ unit: UInt16) -> UInt16 { form == .utf16Little ? unit.littleEndian : unit.bigEndian }
 }
