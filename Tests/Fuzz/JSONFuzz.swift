@@ -44,7 +44,6 @@ private func fuzzPointer(
 private func fuzzPatches(_ document: UnsafeRawBufferPointer, _ change: UnsafeRawBufferPointer) {
   var limits = JSONLimits()
   limits.result = 1 << 16
-  limits.work = 1 << 22
   var output: [UInt8] = []
   if (try? JSONMergePatch.apply(change, to: document, limits: limits, into: &output)) != nil {
     var again: [UInt8] = []
@@ -65,9 +64,10 @@ private func fuzzPatches(_ document: UnsafeRawBufferPointer, _ change: UnsafeRaw
 }
 
 private func fuzzReader(_ bytes: UnsafeRawBufferPointer) {
-  let index = try? JSONIndex(validating: bytes, maximumDepth: JSONScanner.maximumDepth)
+  var source: JSONSource = JSONSource(capacity: bytes.count)
+  let span: JSONSource.Span? = try? source.parse(source.append(bytes), maximumDepth: JSONScanner.maximumDepth).text
   let value = try? JSONValue(validating: bytes)
-  check(index?.root.value.range == value?.range, "cursor and scanner accept the same texts")
+  check(span.map { Int($0.start)..<Int($0.end) } == value?.range, "cursor and scanner accept the same texts")
   guard let value else { return }
   do {
     var tree: JSONTree = try JSONTree(validating: bytes, JSONLimits())

@@ -148,7 +148,7 @@ import Testing
     }
   }
 
-  @Test("stay within depth, size and work")
+  @Test("stay within depth and size")
   func limits() throws {
     var limits = JSONLimits()
     limits.depth = 3
@@ -169,9 +169,6 @@ import Testing
     // Duplicates are removed in one pass.
     let many = utf8("{" + Array(repeating: #""a":1"#, count: 1000).joined(separator: ",") + "}")
     #expect(try text(remove(utf8("/a"), from: many)) == "{}")
-    limits = JSONLimits()
-    limits.work = 100_000
-    #expect(try text(remove(utf8("/a"), from: many, limits: limits)) == "{}")
     // A pointer can be far longer than a document is deep.
     let long = String(repeating: "/a", count: 100_000)
     #expect(refusal { _ = try set(utf8(long), in: utf8("{}"), to: utf8("1")) }?.cause == .limit(.depth))

@@ -206,6 +206,7 @@ import Testing
     }
     #expect(refusal { _ = try patch("{}", "{}") } == JSONEditError(.malformed(.notAnArray)))
     #expect(refusal { _ = try patch("[", "{}") } == JSONEditError(.request(JSONSyntaxError(1, .truncated))))
+    #expect(refusal { _ = try patch("[1,", "{}") } == JSONEditError(.request(JSONSyntaxError(3, .truncated))))
     #expect(refusal { _ = try patch("[]", "{") } == JSONEditError(.document(JSONSyntaxError(1, .truncated))))
   }
 

@@ -51,13 +51,11 @@ import Testing
       operation("copy", "/b", from: "/a"), operation("remove", "/b/0"), operation("move", "/c", from: "/b"),
       operation("test", "/a/0", value: "1"), operation("test", "/c/0", value: "2"), operation("remove", "/c"),
     ]
-    // Each round expands another copy and rereads the number.
-    #expect(try patch(array((0..<15).flatMap { _ in round }), document) == document)
-    #expect(refusal { _ = try patch(array((0..<300).flatMap { _ in round }), document) }?.cause == .limit(.work))
+    #expect(try patch(array((0..<1_000).flatMap { _ in round }), document) == document)
   }
 
-  @Test("continue with splices when copies of a small value exhaust the tree")
-  func exhaustedTree() throws {
+  @Test("continue after the tree is compacted")
+  func compactedTree() throws {
     let (open, close): (String, String) = (String(repeating: "[", count: 128), String(repeating: "]", count: 128))
     let path: String = String(repeating: "/0", count: 128)
     let operations: [String] = (1...1_000).flatMap {

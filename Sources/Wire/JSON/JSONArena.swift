@@ -7,11 +7,17 @@ struct JSONArena<Element: BitwiseCopyable>: ~Copyable {
   var count: Int32 = 0
 
   init(capacity: Int) {
-    self.capacity = Self.roundUp(capacity)
+    self.capacity = Self.roundUp(max(capacity, 1))
     base = .allocate(capacity: self.capacity)
   }
 
-  deinit { base.deallocate() }
+  /// An arena that allocates nothing until it is used.
+  init() {
+    capacity = 0
+    base = UnsafeMutablePointer(bitPattern: MemoryLayout<Element>.alignment)!
+  }
+
+  deinit { if capacity > 0 { base.deallocate() } }
 
   var byteCount: Int { Int(count) * MemoryLayout<Element>.stride }
 
@@ -23,7 +29,7 @@ struct JSONArena<Element: BitwiseCopyable>: ~Copyable {
   /// Adds uninitialized elements, and returns the index of the first one.
   @inline(always)
   mutating func allocate(_ added: Int32) -> Int32 {
-    if Int(count + added) > capacity { grow(to: Self.roundUp(2 * Int(count + added))) }
+    if Int(count + added) > capacity { grow(to: Self.roundUp(2 * Int(count + added) + 32)) }
     count += added
     return count - added
   }
@@ -32,6 +38,14 @@ struct JSONArena<Element: BitwiseCopyable>: ~Copyable {
   mutating func append(_ element: Element) -> Int32 {
     let index: Int32 = allocate(1)
     self[index] = element
+    return index
+  }
+
+  /// Returns the index of the first new element.
+  @inline(always)
+  mutating func append(repeating element: Element, count added: Int32) -> Int32 {
+    let index: Int32 = allocate(added)
+    (base + Int(index)).initialize(repeating: element, count: Int(added))
     return index
   }
 
@@ -56,7 +70,7 @@ struct JSONArena<Element: BitwiseCopyable>: ~Copyable {
   private mutating func grow(to newCapacity: Int) {
     let grown: UnsafeMutablePointer<Element> = .allocate(capacity: newCapacity)
     grown.initialize(from: base, count: Int(count))
-    base.deallocate()
+    if capacity > 0 { base.deallocate() }
     (base, capacity) = (grown, newCapacity)
   }
 }

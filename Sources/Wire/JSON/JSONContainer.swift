@@ -1,17 +1,17 @@
-// The arrays and objects that a pointer has entered. They treat white space exactly as `JSONSplice` does.
+// The arrays and objects of a tree. They treat white space exactly as `JSONSplice` does.
 //
-// A container has one 32-bit slot for each entry: the offset of its text, or the complement of its index in `entries`
-// once a pointer has reached it. A removed member keeps its slot and leading space, so that positions stay valid.
+// An element's position is its index. A member keeps its position when earlier members are removed, so that the tables
+// of names stay valid.
 extension JSONTree {
   typealias Span = JSONSource.Span
 
   struct Value {
     /// The start of the original text, and the current size.
     var text: Span
-    /// The nesting depth; an upper bound if the value is edited.
-    var depth: Int32
-    /// The index in `containers`, or -1 if the value isn't expanded.
+    /// The index in `containers`, or -1 for a scalar and for text that is only read.
     var container: Int32 = -1
+    /// The nesting depth.
+    var depth: UInt8
     var isEdited: Bool = false
   }
 
@@ -22,181 +22,239 @@ extension JSONTree {
     var label: Span = Span()
     /// The white space before the next comma. Empty for a last entry.
     var trailingSpace: Span = Span()
+    var generation: Int32 = 0
     var value: Value
-  }
+    /// The greatest depth of the earlier members of this name, or nil if there are none.
+    var shadowDepth: UInt8?
 
-  /// Adjacent slots. A long array has several chunks, which bounds what an insertion moves. An object has one.
-  struct Chunk {
-    var start: Int32
-    var count: Int32 = 0
-    var capacity: Int32 = 0
+    var depth: UInt8 { max(value.depth, shadowDepth ?? 0) }
   }
 
   struct Container {
-    let firstChunk: Int32
-    /// The number of slots. The last one is never a removed member.
-    var count: Int32 = 0
+    /// The root of the B-tree. Its reference is -1 until the container is expanded.
+    var root: Item = Item(-1, width: 0, depth: 0)
     var closingSpace: Span = Span()
-    /// An object's hash table, stored in `slots`. Its count includes deleted cells.
-    var names: Chunk = Chunk(start: 0)
+    /// The table of the original names. Its number of different names follows the edits.
+    var names: JSONSource.Names = JSONSource.Names()
+    /// The root in `addedNames`, or -1.
+    var addedNames: Int32 = -1
+    /// The index in `duplicates`, or -1.
+    var duplicates: Int32 = -1
+    var generation: Int32 = 0
+    var isObject: Bool = false
+    var hasRemovals: Bool = false
 
-    var isObject: Bool { names.capacity > 0 }
+    /// The number of positions.
+    var count: Int32 { root.width }
   }
 
-  /// Added to the offset in the slot of a removed member.
-  static var removed: Int32 { 1 << 30 }
+  /// Entries and values of up to this many bytes are read again instead of being cached.
+  static var shortText: Int32 { 32 }
 
-  /// Finds the entries of the container whose text is at `start`, and returns its index.
-  mutating func expand(_ start: Int32) -> Int32 {
-    let isObject: Bool = source.bytes[start] == 0x7B
-    var container: Container = Container(firstChunk: chunks.count)
+  // MARK: Reading
+
+  /// Finds the entries of a container, unless that was done before. All its copies share the result.
+  @inline(always)
+  mutating func expand(_ value: Value) {
+    guard containers[value.container].root.reference < 0 else { return }
+    let before: Int = byteCount
+    containers[value.container] = readContainer(at: value.text.start)
+    if value.text.count > Self.smallCopy { indexBytes += byteCount - before }
+  }
+
+  private mutating func readContainer(at start: Int32) -> Container {
+    var container: Container = Container(isObject: source.bytes[start] == 0x7B)
+    let (firstItem, firstWord): (Int32, Int32) = (items.count, source.words.count)
     var offset: Int32 = source.skipSpace(start + 1)
-    repeat {
-      var chunk: Chunk = Chunk(start: slots.count)
-      while source.bytes[offset] | 0x20 != 0x7D, isObject || chunk.count < 4096 {
-        slots.append(offset)
-        chunk.count += 1
-        offset = source.skipSpace(source.value(at: isObject ? source.skipLabel(offset) : offset).text.end)
-        if source.bytes[offset] == 0x2C { offset = source.skipSpace(offset + 1) }
-      }
-      _ = slots.allocate(chunk.count / 16)
-      chunk.capacity = slots.count - chunk.start
-      chunks.append(chunk)
-      container.count += chunk.count
-    } while source.bytes[offset] | 0x20 != 0x7D
-    source.scannedBytes += 4 * Int(container.count)
+    while source.bytes[offset] | 0x20 != 0x7D {
+      if container.isObject { source.words.append(offset) }
+      let value: Value = source.value(at: container.isObject ? source.skipLabel(offset) : offset)
+      items.append(Item(offset, depth: value.depth))
+      offset = source.skipComma(value.text.end)
+    }
+    readBytes += Int(offset - start)
     container.closingSpace = source.space(before: offset)
-    let index: Int32 = containers.append(container)
-    if isObject { indexNames(index) }
+    if container.isObject { container.names = source.indexNames(from: firstWord) }
+    if container.names.distinct < container.names.count {
+      container.duplicates = hideDuplicates(container.names, from: firstItem)
+    }
+    container.root = buildTree(from: firstItem)
+    return container
+  }
+
+  /// The index in `entries` of an item's entry, which may be shared.
+  @inline(always)
+  mutating func entry(_ slot: Int32, isMember: Bool) -> Int32 {
+    let reference: Int32 = items[slot].reference
+    if reference < 0 { return ~reference }
+    // Copies of a leaf have the same offsets, and must find the same entry.
+    if generation > 0, let shared: Int32 = sharedEntries[reference] {
+      items[slot].reference = ~shared
+      return shared
+    }
+    let index: Int32 = store(readEntry(reference, isMember), in: slot)
+    if generation > 0 { sharedEntries[reference] = index }
     return index
   }
 
-  /// The index of the entry at a position.
-  @inline(always)
-  mutating func entry(_ position: Int32, of container: Int32) -> Int32 {
-    let slot: Int32 = locate(position, in: container).slot
-    if slots[slot] >= 0 { slots[slot] = ~entries.append(readEntry(slots[slot], containers[container].isObject)) }
-    return ~slots[slot]
+  /// The index in `entries` of a member of the object that is being expanded.
+  mutating func unlistedEntry(_ slot: Int32) -> Int32 {
+    items[slot].reference < 0 ? ~items[slot].reference : store(readEntry(items[slot].reference, true), in: slot)
   }
 
-  @inline(always)
-  private mutating func readEntry(_ slot: Int32, _ isMember: Bool) -> Entry {
-    if slot < 0 { return entries[~slot] }
-    let value: Value = source.value(at: isMember ? source.skipLabel(slot) : slot)
-    let end: Int32 = source.skipSpace(value.text.end)
-    return Entry(
-      leadingSpace: source.space(before: slot), label: Span(start: slot, count: value.text.start - slot),
-      trailingSpace: Span(start: value.text.end, count: source.bytes[end] == 0x2C ? end - value.text.end : 0),
-      value: value)
-  }
-
-  /// The slot at a position, or if `inserting`, the one after that of the previous position.
-  @inline(always)
-  private func locate(_ position: Int32, in container: Int32, inserting: Bool = false) -> (chunk: Int32, slot: Int32) {
-    var (chunk, rest): (Int32, Int32) = (containers[container].firstChunk, position)
-    while inserting ? rest > chunks[chunk].count : rest >= chunks[chunk].count {
-      rest &-= chunks[chunk].count
-      chunk &+= 1
+  /// An item's entry. It is cached only if its text is long.
+  mutating func peek(_ slot: Int32, isMember: Bool) -> Entry {
+    let reference: Int32 = items[slot].reference
+    if reference >= 0, generation == 0 || sharedEntries[reference] == nil {
+      let entry: Entry = readEntry(reference, isMember)
+      if entry.trailingSpace.end - entry.leadingSpace.start <= Self.shortText { return entry }
     }
-    return (chunk, chunks[chunk].start + rest)
+    let index: Int32 = entry(slot, isMember: isMember)
+    return entries[index]
+  }
+
+  @inline(always)
+  private mutating func store(_ entry: Entry, in slot: Int32) -> Int32 {
+    var entry: Entry = entry
+    entry.value = expandable(entry.value)
+    items[slot].reference = ~entries.append(entry)
+    return ~items[slot].reference
+  }
+
+  /// The value of a text, with a new container if it needs one.
+  @inline(always)
+  mutating func expandable(_ value: Value) -> Value {
+    Value(text: value.text, container: value.depth > 0 ? containers.append(Container()) : -1, depth: value.depth)
+  }
+
+  @inline(always)
+  private mutating func readEntry(_ reference: Int32, _ isMember: Bool) -> Entry {
+    if reference < 0 { return entries[~reference] }
+    let value: Value = source.value(at: isMember ? source.skipLabel(reference) : reference)
+    let (space, end): (Span, Int32) = (source.space(before: reference), source.skipSpace(value.text.end))
+    readBytes &+= Int(end - space.start - (value.depth > 0 ? value.text.count : 0))
+    // The space after a last entry belongs to the container, but its length decides whether the entry is cached.
+    let trailingSpace: Span =
+      source.bytes[end] == 0x2C ? Span(start: value.text.end, count: end - value.text.end) : Span(start: end)
+    return Entry(
+      leadingSpace: space, label: Span(start: reference, count: value.text.start - reference),
+      trailingSpace: trailingSpace, value: value)
+  }
+
+  // MARK: Editing
+
+  /// The index of an entry that may be changed. The container must be unshared.
+  @inline(always)
+  mutating func unsharedEntry(_ position: Int32, in container: Int32) -> Int32 {
+    let slot: Int32 = unsharedSlot(position, in: container)
+    var index: Int32 = entry(slot, isMember: containers[container].isObject)
+    if entries[index].generation != generation {
+      index = entries.append(entries[index])
+      entries[index].generation = generation
+      items[slot].reference = ~index
+    }
+    return index
   }
 
   /// Inserts an entry directly before the one at `position`, or directly after the last one. Returns the added bytes.
   mutating func insert(_ new: Entry, at position: Int32, in container: Int32) -> Int32 {
     var new: Entry = new
-    if position < containers[container].count {
-      let next: Int32 = entry(position, of: container)
+    new.generation = generation
+    let count: Int32 = containers[container].count
+    if position < count {
+      let next: Int32 = unsharedEntry(position, in: container)
       swap(&new.leadingSpace, &entries[next].leadingSpace)
     }
-    let (index, slot): (Int32, Int32) = locate(position, in: container, inserting: true)
-    var chunk: Chunk = chunks[index]
-    let offset: Int32 = slot - chunk.start
-    if chunk.count == chunk.capacity {
-      chunk.capacity += chunk.count / 4 + 1
-      chunk.start = slots.allocate(chunk.capacity)
-      slots.copy(chunk.count, from: chunks[index].start, to: chunk.start)
-    }
-    slots.copy(chunk.count - offset, from: chunk.start + offset, to: chunk.start + offset + 1)
-    slots[chunk.start + offset] = ~entries.append(new)
-    chunk.count += 1
-    chunks[index] = chunk
-    containers[container].count += 1
-    return new.label.count + new.value.text.count + (containers[container].count > 1 ? 1 : 0)
+    apply(.insert(entry: entries.append(new)), at: position, in: container)
+    if containers[container].isObject { containers[container].names.distinct += 1 }
+    return new.label.count + new.value.text.count + (count > 0 ? 1 : 0)
   }
 
-  /// Removes an entry up to the comma after it, or a last entry from the comma before it. Returns the removed bytes.
+  /// Removes an entry up to the comma after it, or a last entry from the comma before it. The duplicates of a member
+  /// are removed in the same way, from last to first. Returns the removed bytes.
   mutating func removeEntry(at position: Int32, in container: Int32) -> Int32 {
-    let (chunk, slot): (Int32, Int32) = locate(position, in: container)
-    let isObject: Bool = containers[container].isObject
-    let isLast: Bool = position == containers[container].count - 1
-    let old: Entry = readEntry(slots[slot], isObject)
-    let size: Int32 = old.label.count + old.value.text.count + old.trailingSpace.count
-    source.scannedBytes += 8
-    if isObject && !isLast {
-      slots[slot] = Self.removed + old.label.start
-      return size + 1
+    let (slot, isObject): (Int32, Bool) = (slot(position, in: container), containers[container].isObject)
+    let first: Int32 = position + 1 - items[slot].width
+    let old: Entry = generation == 0 ? readEntry(items[slot].reference, isObject) : peek(slot, isMember: isObject)
+    var size: Int32 = old.label.count + old.value.text.count + old.trailingSpace.count
+    if old.shadowDepth != nil {
+      let all: Range<Int32> = shadows(of: position, duplicates[containers[container].duplicates])
+      size += shadows[all.upperBound].offset - shadows[all.lowerBound].offset
     }
-    var space: Span = old.leadingSpace
-    var dropped: Int32 = 1
-    while isObject, dropped <= position, slots[slot - dropped] >= Self.removed {
-      space = source.join(source.space(before: slots[slot - dropped] - Self.removed), space)
-      dropped += 1
+    apply(.remove, at: position, in: container)
+    containers[container].hasRemovals = true
+    if isObject { containers[container].names.distinct -= 1 }
+    guard first < containers[container].count else {
+      return size + old.leadingSpace.count + close(container, after: old, first...position)
     }
-    slots.copy(chunks[chunk].start + chunks[chunk].count - slot - 1, from: slot + 1, to: slot)
-    chunks[chunk].count -= dropped
-    containers[container].count -= dropped
-    if !isLast {
-      let next: Int32 = entry(position, of: container)
-      entries[next].leadingSpace = source.join(space, entries[next].leadingSpace)
-      return size + 1
+    let next: Int32 = unsharedEntry(first, in: container)
+    entries[next].leadingSpace = source.join(old.leadingSpace, entries[next].leadingSpace)
+    if isObject { apply(.update(addedWidth: position + 1 - first), at: first, in: container) }
+    return size + 1
+  }
+
+  /// Extends the closing space after the last entry was removed. Returns the size of the comma before that entry, if
+  /// there was one, less the size of its white space that stays.
+  private mutating func close(_ container: Int32, after old: Entry, _ positions: ClosedRange<Int32>) -> Int32 {
+    var (leading, trailing): (Span, Span) = (old.leadingSpace, Span())
+    if old.shadowDepth != nil {
+      let table: Duplicates = duplicates[containers[container].duplicates]
+      let covered: Range<Int32> = shadows(of: positions.upperBound, from: positions.lowerBound, table)
+      let first: Shadow = shadows[covered.lowerBound]
+      trailing = Span(
+        start: first.trailingSpace, count: shadows[covered.upperBound].trailingSpace - first.trailingSpace)
+      if positions.lowerBound == 0 { leading = leadingSpace(0...first.position, table) }
     }
-    let closingSpace: Span = containers[container].closingSpace
-    if dropped > position {
-      containers[container].closingSpace = source.join(space, closingSpace)
-      return size
+    let closingSpace: Span = source.join(trailing, containers[container].closingSpace)
+    if positions.lowerBound == 0 {
+      containers[container].closingSpace = source.join(leading, closingSpace)
+      return -leading.count - trailing.count
     }
-    // The new last entry reuses the storage of the removed one, since one operation can remove many duplicates.
-    if slots[slot] == ~(entries.count - 1) { entries.count -= 1 }
-    let last: Int32 = entry(position - dropped, of: container)
+    let last: Int32 = unsharedEntry(positions.lowerBound - 1, in: container)
     containers[container].closingSpace = source.join(entries[last].trailingSpace, closingSpace)
     entries[last].trailingSpace = Span()
-    return size + space.count + 1
+    return 1 - trailing.count
   }
+
+  // MARK: Writing
 
   /// Appends the current text of a value to the source.
   mutating func write(_ value: Value) {
     guard value.isEdited else { return source.write(value.text) }
     let container: Container = containers[value.container]
+    var remaining: [Int32] = container.duplicates < 0 ? [] : remainingShadows(of: value.container)
+    var cursor: ItemCursor = ItemCursor()
     source.bytes.append(container.isObject ? 0x7B : 0x5B)
-    var (chunk, remaining): (Int32, Int32) = (container.firstChunk, container.count)
-    while remaining > 0 {
-      var slot: Int32 = chunks[chunk].start
-      let end: Int32 = slot + chunks[chunk].count
-      while slot < end {
-        defer { slot += 1 }
-        remaining -= 1
-        if slots[slot] >= Self.removed {
-          source.write(source.space(before: slots[slot] - Self.removed))
-          continue
+    while let slot: Int32 = next(&cursor, in: value.container) {
+      let item: Item = items[slot]
+      if item.reference >= 0 {
+        writeRun(from: item.reference, &cursor, in: value.container)
+      } else {
+        let entry: Entry = entries[~item.reference]
+        if let shadow: Int32 = remaining.last, shadows[shadow].position < cursor.position {
+          writeShadows(&remaining, cursor.position - item.width...cursor.position - 1, of: value.container)
+        } else {
+          source.write(entry.leadingSpace)
         }
-        // Adjacent offsets are adjacent in the text, because a removal leaves a marker or reads the next entry.
-        let first: Int32 = slot
-        while slots[first] >= 0, slot + 1 < end, (0..<Self.removed).contains(slots[slot + 1]) { slot += 1 }
-        remaining -= slot - first
-        let entry: Entry = readEntry(slots[slot], container.isObject)
-        if slot > first {
-          let start: Int32 = source.space(before: slots[first]).start
-          source.write(Span(start: start, count: entry.leadingSpace.start - start))
-        }
-        source.write(entry.leadingSpace)
         source.write(entry.label)
         if entry.value.isEdited { write(entry.value) } else { source.write(entry.value.text) }
         source.write(entry.trailingSpace)
-        if remaining > 0 { source.bytes.append(0x2C) }
       }
-      chunk += 1
+      if cursor.position < container.count { source.bytes.append(0x2C) }
     }
     source.write(container.closingSpace)
     source.bytes.append(container.isObject ? 0x7D : 0x5D)
+  }
+
+  /// Writes consecutive items that are offsets. Their texts are adjacent, because a removal reads the next entry.
+  @inline(always)
+  private mutating func writeRun(from first: Int32, _ cursor: inout ItemCursor, in container: Int32) {
+    var (last, ahead): (Int32, ItemCursor) = (first, cursor)
+    while let slot: Int32 = next(&ahead, in: container), items[slot].reference >= 0 {
+      (last, cursor) = (items[slot].reference, ahead)
+    }
+    let entry: Entry = readEntry(last, containers[container].isObject)
+    let start: Int32 = source.space(before: first).start
+    source.write(Span(start: start, count: entry.value.text.end + entry.trailingSpace.count - start))
   }
 }

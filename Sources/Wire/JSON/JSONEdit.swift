@@ -57,26 +57,35 @@ package enum JSONEdit {
     let document: UnsafeRawBufferPointer = selection.document
     let splice: JSONSplice = try JSONSplice(remove: selection)
     if selection.location.matches == 1 { return try append(splice, document, limits, to: &output) }
-    // A tree of the object alone removes all duplicates in one pass.
-    let path: UnsafeRawBufferPointer = UnsafeRawBufferPointer(
-      start: selection.pointer.text, count: selection.pointer.count)
-    let slash: Int = path.lastIndex(of: 0x2F)!
-    let parent: JSONPointer = try JSONPointer(UnsafeRawBufferPointer(rebasing: path[..<slash]))
-    let object: JSONValue = try JSONSelection(parent, in: document, limits: limits).value!
-    var tree: JSONTree = try JSONTree(validating: object.bytes, limits)
-    try tree.remove(JSONPointer(UnsafeRawBufferPointer(rebasing: path[slash...])))
-    output.append(contentsOf: UnsafeRawBufferPointer(rebasing: document[..<object.start]))
-    tree.write(to: &output)
-    output.append(contentsOf: UnsafeRawBufferPointer(rebasing: document[object.end...]))
+    removeDuplicates(selection, into: &output)
   }
 
-  /// The indexed value of a merge patch, or the error that names the request.
-  static func patchValue(
-    _ bytes: UnsafeRawBufferPointer, _ limits: JSONLimits
-  ) throws(JSONEditError) -> JSONIndexedValue {
-    do { return try JSONIndex(validating: bytes, maximumDepth: limits.depth).root } catch {
-      throw JSONEditError(.request(error))
+  /// Removes all members that the pointer names, with the same result as splices from the last one to the first.
+  private static func removeDuplicates(_ selection: JSONSelection, into output: inout [UInt8]) {
+    let (document, location): (UnsafeRawBufferPointer, JSONLocation) = (selection.document, selection.location)
+    let token: JSONPointerToken = selection.pointer.token(at: location.token)
+    let text: UnsafePointer<UInt8> = selection.value!.text
+    func copy(_ range: Range<Int>) { output.append(contentsOf: UnsafeRawBufferPointer(rebasing: document[range])) }
+    func comma(after member: JSONMember) -> Int { JSONText.skipSpace(text, member.value.end, document.count) }
+    // A member that has no other name after it is removed as a last entry.
+    let end: Int = location.commaAfter >= 0 ? document.count : location.lastOtherComma
+    var members: JSONMembers = JSONValue(text, location.container, document.count).members()
+    var (copied, remaining): (Int, Int) = (0, location.matches)
+    output.reserveCapacity(output.count + document.count)
+    while remaining > 0, let member: JSONMember = members.next() {
+      guard token.names(member.name) else { continue }
+      remaining -= 1
+      if member.name.start < end {
+        copy(copied..<member.name.start)
+        copied = comma(after: member) + 1
+      } else {
+        let before: Int = end < 0 && copied == 0 ? member.name.start : max(end, copied)
+        copy(copied..<before)
+        if remaining > 0 { copy(member.value.end..<comma(after: member)) }
+        copied = member.value.end
+      }
     }
+    copy(copied..<document.count)
   }
 
   /// A new value or a JSON Patch, or the error that names the request.

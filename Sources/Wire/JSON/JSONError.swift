@@ -84,7 +84,7 @@ package struct JSONEditError: Error, Equatable, Sendable {
 
   /// The bounds of `JSONLimits`.
   package enum Limit: UInt8, Sendable {
-    case depth, result, operations, work
+    case depth, result, operations
   }
 
   /// One English sentence that says what to do or what was found, without the operation's index.
@@ -138,7 +138,6 @@ extension JSONEditError.Limit {
     case .depth: "The edited document would be nested too deeply."
     case .result: "The edited document would be too large."
     case .operations: "There are too many operations in the JSON Patch."
-    case .work: "The edit is too expensive; split it into smaller ones."
     }
   }
 }
@@ -151,10 +150,6 @@ package struct JSONLimits: Equatable, Sendable {
   package var result = 1 << 20
   /// Operations of one JSON Patch.
   package var operations = 10_000
-  /// A patch is never too expensive if applying it to a plain text would scan and move at most this many bytes.
-  package var work = 16 << 20
-  /// The bytes that the `JSONTree` of any other patch may scan, and may allocate: by default, 8 times the size limit.
-  var treeWork: Int { work / 2 * min(max(result >> 10, 1 << 10), 16 << 10) / 1024 }
 
   package init() {}
 

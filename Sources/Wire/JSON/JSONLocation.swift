@@ -29,6 +29,10 @@ struct JSONLocation {
   var commaAfter = -1
   /// Members of that name in the object.
   var matches = 1
+  /// The opening bracket of the container around the entry.
+  var container: Int = 0
+  /// The comma after the last entry that doesn't match and precedes this one, or -1.
+  var lastOtherComma: Int = -1
 
   // When an entry is missing (noMember or pastEnd):
 
@@ -36,7 +40,7 @@ struct JSONLocation {
   var insertion = 0
   /// Whether there are entries before the insertion.
   var needsComma = false
-  /// The position of the missing token in the pointer.
+  /// The position of the missing token in the pointer, or of the last token when found.
   var token = 0
 }
 
@@ -93,6 +97,8 @@ extension JSONCursor {
     var matches: Int = 0
     var count: Int = 0
     var commaBefore: Int = -1
+    var lastOtherComma: Int = -1
+    let container: Int = offset
     var lastEnd: Int = offset &+ 1
     var hasNext: Bool = try enter()
     while hasNext {
@@ -101,10 +107,11 @@ extension JSONCursor {
       if isMatch { location = try locate(pointer, from: token.end) } else { try skipValue() }
       lastEnd = offset
       let comma: Int = try nextEntry(inObject: isObject) ?? -1
-      if isMatch { matches &+= 1 }
+      if isMatch { matches &+= 1 } else { lastOtherComma = comma }
       if isMatch, token.end == pointer.count {
         location = JSONLocation(
-          value: location.value, entry: start, commaBefore: commaBefore, commaAfter: comma, matches: matches)
+          value: location.value, entry: start, commaBefore: commaBefore, commaAfter: comma, matches: matches,
+          container: container, lastOtherComma: lastOtherComma, token: position)
       }
       commaBefore = comma
       count &+= 1

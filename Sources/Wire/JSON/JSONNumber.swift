@@ -3,7 +3,7 @@
 ///
 /// The number is taken apart as 0.d₁d₂d₃… × 10ᵉ with d₁ and the last digit not zero; nothing is copied.
 struct JSONNumber {
-  private let text: UnsafePointer<UInt8>
+  private var text: UnsafePointer<UInt8>
   private let isNegative: Bool
   /// From the first to after the last digit that isn't zero; the decimal point may be among them. Empty for zero.
   private let digits: Range<Int>
@@ -38,6 +38,13 @@ struct JSONNumber {
     if i < value.end, text[i] == 0x2D || text[i] == 0x2B { i &+= 1 }
     while i < value.end, text[i] == 0x30 { i &+= 1 }
     exponentDigits = i..<value.end
+  }
+
+  /// The same number after its text has moved.
+  func moved(to text: UnsafePointer<UInt8>) -> JSONNumber {
+    var number: JSONNumber = self
+    number.text = text
+    return number
   }
 
   static func == (a: JSONNumber, b: JSONNumber) -> Bool {

@@ -8,6 +8,8 @@ package struct JSONPatch {
   private var operations: [Operation] = []
   /// The unescaped pointers of all operations, one after the other.
   private var pointers: [UInt8] = []
+  /// The size of the patch's text.
+  private let size: Int
 
   /// Appends `document` as changed by `patch`.
   ///
@@ -20,11 +22,11 @@ package struct JSONPatch {
     _ patch: UnsafeRawBufferPointer, to document: UnsafeRawBufferPointer,
     limits: JSONLimits = JSONLimits(), into output: inout [UInt8]
   ) throws(JSONEditError) {
-    let parsed: JSONPatch = try JSONPatch(JSONEdit.requestValue(patch, limits), limits)
+    let parsed: JSONPatch = try JSONPatch(patch, limits)
     var index: Int = 0
     do throws(JSONEditError) {
       try parsed.pointers.withUnsafeBufferPointer { (pointers) throws(JSONEditError) in
-        let edited: [UInt8] = try parsed.apply(from: &index, pointers, to: document, patchSize: patch.count, limits)
+        let edited: [UInt8] = try parsed.apply(from: &index, pointers, to: document, limits)
         output = output.isEmpty ? edited : output + edited
       }
     } catch {
@@ -69,21 +71,37 @@ package struct JSONPatch {
 
   // MARK: Form
 
-  /// The operations of a patch.
-  private init(_ patch: JSONValue, _ limits: JSONLimits) throws(JSONEditError) {
-    guard patch.kind == .array else { throw JSONEditError(.malformed(.notAnArray)) }
-    var elements = patch.elements()
-    while let element = elements.next() {
-      guard operations.count < limits.operations else { throw JSONEditError(.limit(.operations)) }
-      do throws(JSONEditError) { operations.append(try operation(element)) } catch {
-        throw JSONEditError(error.cause, operation: operations.count)
+  /// Reads the operations while it validates the text. A syntax error takes precedence over all other errors.
+  private init(_ patch: UnsafeRawBufferPointer, _ limits: JSONLimits) throws(JSONEditError) {
+    size = patch.count
+    var failure: JSONEditError?
+    do throws(JSONSyntaxError) {
+      var cursor: JSONCursor = try JSONCursor(patch, maximumDepth: limits.depth)
+      var hasNext: Bool = false
+      if cursor.isAtArray { hasNext = try cursor.enter() } else { failure = JSONEditError(.malformed(.notAnArray)) }
+      while hasNext, failure == nil {
+        failure = append(cursor.isAtObject ? try Fields(&cursor) : nil, limits)
+        if failure == nil { hasNext = try cursor.nextEntry(inObject: false) != nil }
       }
+      if failure == nil { try cursor.finish() } else { _ = try JSONScanner.scan(patch, maximumDepth: limits.depth) }
+    } catch {
+      throw JSONEditError(.request(error))
     }
+    if let failure { throw failure }
   }
 
-  private mutating func operation(_ element: JSONValue) throws(JSONEditError) -> Operation {
-    guard element.kind == .object else { throw JSONEditError(.malformed(.notAnObject)) }
-    let fields = try Fields(element)
+  /// Adds an operation, or returns why it is refused. The fields are nil for an element that isn't an object.
+  private mutating func append(_ fields: Fields?, _ limits: JSONLimits) -> JSONEditError? {
+    guard operations.count < limits.operations else { return JSONEditError(.limit(.operations)) }
+    do throws(JSONEditError) { operations.append(try operation(fields)) } catch {
+      return JSONEditError(error.cause, operation: operations.count)
+    }
+    return nil
+  }
+
+  private mutating func operation(_ fields: Fields?) throws(JSONEditError) -> Operation {
+    guard let fields else { throw JSONEditError(.malformed(.notAnObject)) }
+    guard !fields.hasDuplicate else { throw JSONEditError(.malformed(.duplicateMember)) }
     guard let name = fields.operation, name.kind == .string else {
       throw JSONEditError(.malformed(.missingOperation))
     }
@@ -111,25 +129,29 @@ package struct JSONPatch {
     private(set) var path: JSONValue?
     private(set) var from: JSONValue?
     private(set) var value: JSONValue?
+    private(set) var hasDuplicate: Bool = false
 
-    init(_ element: JSONValue) throws(JSONEditError) {
-      var members = element.members()
-      while let member = members.next() {
-        if member.name.isString("op") {
-          try Self.fill(&operation, member)
-        } else if member.name.isString("path") {
-          try Self.fill(&path, member)
-        } else if member.name.isString("from") {
-          try Self.fill(&from, member)
-        } else if member.name.isString("value") {
-          try Self.fill(&value, member)
+    /// Reads the object at the cursor.
+    init(_ cursor: inout JSONCursor) throws(JSONSyntaxError) {
+      var hasNext: Bool = try cursor.enter()
+      while hasNext {
+        let (name, start): (JSONValue, Int) = (try cursor.readName(), cursor.offset)
+        try cursor.skipValue()
+        var field: JSONValue? = JSONValue(cursor.text, start, cursor.offset)
+        if name.isString("op") {
+          swap(&operation, &field)
+        } else if name.isString("path") {
+          swap(&path, &field)
+        } else if name.isString("from") {
+          swap(&from, &field)
+        } else if name.isString("value") {
+          swap(&value, &field)
+        } else {
+          field = nil
         }
+        if field != nil { hasDuplicate = true }
+        hasNext = try cursor.nextEntry(inObject: true) != nil
       }
-    }
-
-    private static func fill(_ field: inout JSONValue?, _ member: JSONMember) throws(JSONEditError) {
-      guard field == nil else { throw JSONEditError(.malformed(.duplicateMember)) }
-      field = member.value
     }
   }
 
@@ -159,38 +181,35 @@ package struct JSONPatch {
 
   /// Returns the edited text. After an error, `index` is the operation that failed.
   private func apply(
-    from index: inout Int, _ pointers: UnsafeBufferPointer<UInt8>, to document: UnsafeRawBufferPointer, patchSize: Int,
+    from index: inout Int, _ pointers: UnsafeBufferPointer<UInt8>, to document: UnsafeRawBufferPointer,
     _ limits: JSONLimits
   ) throws(JSONEditError) -> [UInt8] {
-    var limits: JSONLimits = limits
     var text: [UInt8] = []
     if operations.count == 1 {
-      try Self.splice(operations[0], pointers, document, &limits, into: &text)
-      index = 1
-    } else {
-      var tree: JSONTree = try JSONTree(validating: document, patchSize: patchSize, limits)
-      while index < operations.count, !tree.isExhausted || tree.plainWork > limits.work {
-        try Self.apply(operations[index], pointers, to: &tree)
-        index += 1
-      }
-      tree.write(to: &text)
-      limits.work -= tree.plainWork
+      try Self.splice(operations[0], pointers, document, limits, into: &text)
+      return text
     }
-    // An exhausted tree must not grow further, so the rest of `limits.work` is spent on splices.
+    text = try applyInTree(from: &index, pointers, to: document, limits)
     while index < operations.count {
-      let operation: Operation = operations[index]
-      let isMove: Bool = operation.kind == .move && !pointers[operation.from].elementsEqual(pointers[operation.path])
-      let isRead: Bool = operation.kind == .test || operation.kind == .move
-      let cost: Int = text.count * (isMove || operation.kind == .copy ? 3 : isRead ? 1 : 2)
-      guard text.count <= limits.work else { throw JSONEditError(.limit(.work)) }
-      var edited: [UInt8] = []
-      try text.withUnsafeBufferPointer { (text) throws(JSONEditError) in
-        try Self.splice(operation, pointers, UnsafeRawBufferPointer(text), &limits, into: &edited)
+      text = try text.withUnsafeBufferPointer { (text) throws(JSONEditError) in
+        try applyInTree(from: &index, pointers, to: UnsafeRawBufferPointer(text), limits)
       }
-      text = edited
-      limits.work -= cost
+    }
+    return text
+  }
+
+  /// Applies operations until none is left or the tree needs compaction, and returns the text.
+  private func applyInTree(
+    from index: inout Int, _ pointers: UnsafeBufferPointer<UInt8>, to document: UnsafeRawBufferPointer,
+    _ limits: JSONLimits
+  ) throws(JSONEditError) -> [UInt8] {
+    var tree: JSONTree = try JSONTree(validating: document, patchSize: size, limits)
+    while index < operations.count, !tree.needsCompaction {
+      try Self.apply(operations[index], pointers, to: &tree)
       index += 1
     }
+    var text: [UInt8] = []
+    tree.write(to: &text)
     return text
   }
 
@@ -203,7 +222,7 @@ package struct JSONPatch {
     case .add, .replace: try tree.put(tree.load(operation.value!), at: path, replacing: operation.kind == .replace)
     case .test: try tree.test(path, equals: operation.value!)
     case .remove: try tree.remove(path)
-    case .copy: try tree.put(tree.snapshot(tree.value(at: from)), at: path)
+    case .copy: try tree.put(tree.copy(tree.value(at: from)), at: path)
     case .move:
       let value: JSONTree.Value = try tree.value(at: from)
       if from == path { return }
@@ -212,10 +231,10 @@ package struct JSONPatch {
     }
   }
 
-  /// Applies one operation directly to the text. The work of comparing objects is deducted from `limits`.
+  /// Applies one operation directly to the text.
   private static func splice(
     _ operation: Operation, _ pointers: UnsafeBufferPointer<UInt8>, _ document: UnsafeRawBufferPointer,
-    _ limits: inout JSONLimits, into output: inout [UInt8]
+    _ limits: JSONLimits, into output: inout [UInt8]
   ) throws(JSONEditError) {
     let path: JSONPointer = try pointer(pointers, operation.path)
     let first: JSONPointer = operation.kind.needsFrom ? try pointer(pointers, operation.from) : path
@@ -235,7 +254,6 @@ package struct JSONPatch {
       if !JSONValue.haveSameText(found, operation.value!) {
         var tree: JSONTree = try JSONTree(validating: found.bytes, limits)
         try tree.test(pointer(pointers, 0..<0), equals: operation.value!)
-        limits.work -= tree.plainWork - found.count
       }
       output.append(contentsOf: document)
     case (.copy, let found?): try add(found, at: JSONSelection(path, in: document, limits: limits))

@@ -1,4 +1,5 @@
-/// The text that a `JSONTree` refers to: the document, followed by new values and names. It never changes, only grows.
+/// Valid text that a patch reads in any order. For a `JSONTree`, it is the document, followed by new values and names.
+/// Text that is in use never changes.
 struct JSONSource: ~Copyable {
   /// A range of the text. A negative start is the complement of an index in `joins`.
   struct Span {
@@ -21,7 +22,7 @@ struct JSONSource: ~Copyable {
 
     var start: Int32 { Int32(bits >> 34) }
     var value: JSONTree.Value {
-      JSONTree.Value(text: Span(start: start, count: Int32(bits >> 7 & 0x7FF_FFFF)), depth: Int32(bits & 0x7F) + 1)
+      JSONTree.Value(text: Span(start: start, count: Int32(bits >> 7 & 0x7FF_FFFF)), depth: UInt8(bits & 0x7F) + 1)
     }
   }
 
@@ -33,20 +34,36 @@ struct JSONSource: ~Copyable {
   /// The index in `extents` at which the latest search ended.
   private var latest: Int32 = 0
   private var joins: [(first: Span, second: Span)] = []
-  /// Bytes read after validation. Other steps are counted as the bytes that take as long.
-  var scannedBytes: Int = 0
+  /// The tables of names, and other lists of offsets.
+  var words: JSONArena<Int32> = JSONArena()
+  /// The latest name that had to be unescaped.
+  var decoded: JSONArena<UInt8> = JSONArena()
+  /// Random for each process, so that a client can't choose names that collide.
+  let hashSeed: UInt64 = UInt64(truncatingIfNeeded: Hasher().finalize())
+  /// A buffer that `appendLabel` reuses.
+  private var label: [UInt8] = []
 
   init(capacity: Int) {
     bytes = JSONArena(capacity: capacity)
     extents = JSONArena(capacity: capacity / 16)
   }
 
-  var byteCount: Int { bytes.byteCount + extents.byteCount + 16 * joins.count }
-
   mutating func append(_ text: UnsafeRawBufferPointer) -> Span {
     let start: Int32 = bytes.allocate(Int32(text.count))
     UnsafeMutableRawBufferPointer(start: bytes.base + Int(start), count: text.count).copyMemory(from: text)
     return Span(start: start, count: Int32(text.count))
+  }
+
+  /// Appends a token as a member's name, and a colon.
+  mutating func appendLabel(_ token: JSONPointerToken) -> Span {
+    var text: [UInt8] = []
+    swap(&text, &label)
+    appendJSONString(name(token).bytes, to: &text)
+    text.append(0x3A)
+    let span: Span = text.withUnsafeBytes { append($0) }
+    text.removeAll(keepingCapacity: true)
+    label = text
+    return span
   }
 
   /// Validates the newest text, and records its large containers.
@@ -59,7 +76,23 @@ struct JSONSource: ~Copyable {
     var depth: Int32 = 0
     if cursor.isAtObject || cursor.isAtArray { depth = try parse(&cursor, span.start) } else { try cursor.skipValue() }
     try cursor.finish()
-    return JSONTree.Value(text: Span(start: span.start + start, count: Int32(cursor.offset) - start), depth: depth)
+    let text: Span = Span(start: span.start + start, count: Int32(cursor.offset) - start)
+    return JSONTree.Value(text: text, depth: UInt8(depth))
+  }
+
+  /// The same for a text that is known to be one value.
+  mutating func parseValid(_ span: Span) -> JSONTree.Value {
+    if bytes[span.start] | 0x20 != 0x7B {
+      bytes.append(0x2C)
+      return JSONTree.Value(text: span, depth: 0)
+    }
+    do { return try parse(span, maximumDepth: JSONScanner.maximumDepth) } catch { preconditionFailure("invalid JSON") }
+  }
+
+  /// Discards the newest text.
+  mutating func truncate(to count: Int32) {
+    bytes.count = count
+    while extents.count > 0, extents[extents.count - 1].start >= count { extents.count -= 1 }
   }
 
   /// Reads a container, and returns its depth.
@@ -107,28 +140,34 @@ struct JSONSource: ~Copyable {
       gap = (low > 0 ? extents[low - 1].start + 1 : 0)..<(low < extents.count ? extents[low].start : bytes.count)
     }
     let (end, depth): (Int, Int) = JSONText.skipContainer(bytes.base, Int(start), Int(bytes.count))
-    scannedBytes += (end - Int(start)) / 2  // much faster than reading entries
-    return JSONTree.Value(text: Span(start: start, count: Int32(end) - start), depth: Int32(depth))
+    return JSONTree.Value(text: Span(start: start, count: Int32(end) - start), depth: UInt8(depth))
   }
+
+  /// The value in a span. It is valid until the text grows.
+  @inline(always)
+  func view(_ span: Span) -> JSONValue { JSONValue(bytes.base, Int(span.start), Int(span.end)) }
 
   /// The scalar or name at `start`. It is valid until the text grows.
   @inline(always)
-  mutating func scalar(at start: Int32) -> JSONValue {
-    let end: Int = JSONText.skipValue(bytes.base, Int(start), Int(bytes.count))
-    scannedBytes &+= end &- Int(start)
-    return JSONValue(bytes.base, Int(start), end)
+  func scalar(at start: Int32) -> JSONValue {
+    JSONValue(bytes.base, Int(start), JSONText.skipValue(bytes.base, Int(start), Int(bytes.count)))
   }
 
   @inline(always)
-  mutating func skipSpace(_ start: Int32) -> Int32 {
-    let end: Int = JSONText.skipSpace(bytes.base, Int(start), Int(bytes.count))
-    scannedBytes &+= end &- Int(start)
-    return Int32(truncatingIfNeeded: end)
+  func skipSpace(_ start: Int32) -> Int32 {
+    Int32(truncatingIfNeeded: JSONText.skipSpace(bytes.base, Int(start), Int(bytes.count)))
   }
 
   /// The start of the value of the member at `start`.
   @inline(always)
-  mutating func skipLabel(_ start: Int32) -> Int32 { skipSpace(skipSpace(Int32(scalar(at: start).end)) + 1) }
+  func skipLabel(_ start: Int32) -> Int32 { skipSpace(skipSpace(Int32(scalar(at: start).end)) + 1) }
+
+  /// The start of the entry after the one that ends at `end`, or else the closing bracket.
+  @inline(always)
+  func skipComma(_ end: Int32) -> Int32 {
+    let offset: Int32 = skipSpace(end)
+    return bytes[offset] == 0x2C ? skipSpace(offset + 1) : offset
+  }
 
   @inline(always)
   func space(before end: Int32) -> Span {
