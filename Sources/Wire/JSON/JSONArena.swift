@@ -61,10 +61,10 @@ struct JSONArena<Element: BitwiseCopyable>: ~Copyable {
     return base + Int(index)
   }
 
-  /// A large arena reserves 12 MiB at once. Unused pages take no memory, whereas growing holds two copies.
+  /// A large arena reserves 24 MiB at once. Unused pages take no memory, whereas growing holds two copies.
   private static func roundUp(_ capacity: Int) -> Int {
     let stride: Int = MemoryLayout<Element>.stride
-    return capacity * stride < 256 << 10 ? capacity : max(capacity, (12 << 20) / stride)
+    return capacity * stride < 256 << 10 ? capacity : max(capacity, (24 << 20) / stride)
   }
 
   private mutating func grow(to newCapacity: Int) {

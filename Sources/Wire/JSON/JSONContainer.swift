@@ -65,13 +65,7 @@ extension JSONTree {
   private mutating func readContainer(at start: Int32) -> Container {
     var container: Container = Container(isObject: source.bytes[start] == 0x7B)
     let (firstItem, firstWord): (Int32, Int32) = (items.count, source.words.count)
-    var offset: Int32 = source.skipSpace(start + 1)
-    while source.bytes[offset] | 0x20 != 0x7D {
-      if container.isObject { source.words.append(offset) }
-      let value: Value = source.value(at: container.isObject ? source.skipLabel(offset) : offset)
-      items.append(Item(offset, depth: value.depth))
-      offset = source.skipComma(value.text.end)
-    }
+    let offset: Int32 = container.isObject ? readItems(start, isObject: true) : readItems(start, isObject: false)
     readBytes += Int(offset - start)
     container.closingSpace = source.space(before: offset)
     if container.isObject { container.names = source.indexNames(from: firstWord) }
@@ -80,6 +74,32 @@ extension JSONTree {
     }
     container.root = buildTree(from: firstItem)
     return container
+  }
+
+  /// Appends an item for each entry, and a word for each member. Returns the offset of the closing bracket.
+  @inline(always)
+  private mutating func readItems(_ start: Int32, isObject: Bool) -> Int32 {
+    let (text, end): (UnsafePointer<UInt8>, Int) = (UnsafePointer(source.bytes.base), Int(source.bytes.count))
+    var offset: Int = JSONText.skipSpace(text, Int(start) + 1, end)
+    while text[offset] | 0x20 != 0x7D {
+      let entry: Int32 = Int32(truncatingIfNeeded: offset)
+      if isObject {
+        source.words.append(entry)
+        offset = JSONText.skipSpace(text, JSONText.skipString(text, offset, end), end)
+        offset = JSONText.skipSpace(text, offset &+ 1, end)
+      }
+      var depth: UInt8 = 0
+      if text[offset] | 0x20 == 0x7B {
+        let value: Value = source.value(at: Int32(offset))
+        (offset, depth) = (Int(value.text.end), value.depth)
+      } else {
+        offset = JSONText.skipValue(text, offset, end)
+      }
+      items.append(Item(entry, depth: depth))
+      offset = JSONText.skipSpace(text, offset, end)
+      if text[offset] == 0x2C { offset = JSONText.skipSpace(text, offset &+ 1, end) }
+    }
+    return Int32(offset)
   }
 
   /// The index in `entries` of an item's entry, which may be shared.
@@ -145,8 +165,8 @@ extension JSONTree {
 
   /// The index of an entry that may be changed. The container must be unshared.
   @inline(always)
-  mutating func unsharedEntry(_ position: Int32, in container: Int32) -> Int32 {
-    let slot: Int32 = unsharedSlot(position, in: container)
+  mutating func unsharedEntry(_ position: Int32, in container: Int32, addedWidth: Int32 = 0) -> Int32 {
+    let slot: Int32 = unsharedSlot(position, in: container, addedWidth: addedWidth)
     var index: Int32 = entry(slot, isMember: containers[container].isObject)
     if entries[index].generation != generation {
       index = entries.append(entries[index])
@@ -187,9 +207,8 @@ extension JSONTree {
     guard first < containers[container].count else {
       return size + old.leadingSpace.count + close(container, after: old, first...position)
     }
-    let next: Int32 = unsharedEntry(first, in: container)
+    let next: Int32 = unsharedEntry(first, in: container, addedWidth: isObject ? position + 1 - first : 0)
     entries[next].leadingSpace = source.join(old.leadingSpace, entries[next].leadingSpace)
-    if isObject { apply(.update(addedWidth: position + 1 - first), at: first, in: container) }
     return size + 1
   }
 
@@ -249,10 +268,7 @@ extension JSONTree {
   /// Writes consecutive items that are offsets. Their texts are adjacent, because a removal reads the next entry.
   @inline(always)
   private mutating func writeRun(from first: Int32, _ cursor: inout ItemCursor, in container: Int32) {
-    var (last, ahead): (Int32, ItemCursor) = (first, cursor)
-    while let slot: Int32 = next(&ahead, in: container), items[slot].reference >= 0 {
-      (last, cursor) = (items[slot].reference, ahead)
-    }
+    let last: Int32 = skipOffsets(&cursor, after: first, in: container)
     let entry: Entry = readEntry(last, containers[container].isObject)
     let start: Int32 = source.space(before: first).start
     source.write(Span(start: start, count: entry.value.text.end + entry.trailingSpace.count - start))

@@ -98,15 +98,22 @@ struct JSONSource: ~Copyable {
   /// Reads a container, and returns its depth.
   private mutating func parse(_ cursor: inout JSONCursor, _ origin: Int32) throws(JSONSyntaxError) -> Int32 {
     let (start, index): (Int, Int32) = (cursor.offset, extents.allocate(1))
-    let isObject: Bool = cursor.isAtObject
+    var inner: JSONCursor = cursor  // a local copy stays in registers
+    let isObject: Bool = inner.isAtObject
     var depth: Int32 = 1
-    var hasNext: Bool = try cursor.enter()
+    var hasNext: Bool = try inner.enter()
     while hasNext {
-      if isObject { _ = try cursor.readName() }
-      let isContainer: Bool = cursor.isAtObject || cursor.isAtArray
-      if isContainer { depth = max(depth, try parse(&cursor, origin) + 1) } else { try cursor.skipValue() }
-      hasNext = try cursor.nextEntry(inObject: isObject) != nil
+      if isObject { _ = try inner.readName() }
+      if inner.isAtObject || inner.isAtArray {
+        cursor = inner
+        depth = max(depth, try parse(&cursor, origin) + 1)
+        inner = cursor
+      } else {
+        try inner.skipValue()
+      }
+      hasNext = try inner.nextEntry(inObject: isObject) != nil
     }
+    cursor = inner
     let count: Int = cursor.offset - start
     if count > 32 {
       extents[index] = Extent(start: Int(origin) + start, count: count, depth: depth)

@@ -124,7 +124,8 @@ extension JSONValue {
 
   /// Whether this value is the string `wanted`, in which there must be nothing that needs an escape.
   package func isString(_ wanted: StaticString) -> Bool {
-    guard kind == .string else { return false }
+    guard text[start] == 0x22, count &- 2 >= wanted.utf8CodeUnitCount else { return false }
+    if count &- 2 == wanted.utf8CodeUnitCount { return bytesEqual(text + start + 1, wanted.utf8Start, count &- 2) }
     var bytes = JSONStringBytes(text, start &+ 1, end &- 1)
     for i in 0..<wanted.utf8CodeUnitCount {
       if bytes.next() != Int(wanted.utf8Start[i]) { return false }

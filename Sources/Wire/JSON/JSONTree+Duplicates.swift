@@ -90,9 +90,16 @@ extension JSONTree {
   /// The indices in `shadows` of an object's remaining shadows, from the last position to the first.
   func remainingShadows(of object: Int32) -> [Int32] {
     var (cursor, found): (ItemCursor, [Int32]) = (ItemCursor(), [])
+    let table: Duplicates = duplicates[containers[object].duplicates]
+    var index: Int32 = table.firstShadow
     while let slot: Int32 = next(&cursor, in: object) {
       guard items[slot].reference < 0, entries[~items[slot].reference].shadowDepth != nil else { continue }
-      found += shadows(of: cursor.position - 1, duplicates[containers[object].duplicates])
+      let owner: Int32 = cursor.position - 1
+      if shadows[index].owner != owner { index = shadows(of: owner, table).lowerBound }
+      while shadows[index].owner == owner {
+        found.append(index)
+        index += 1
+      }
     }
     found.sort { shadows[$0].position > shadows[$1].position }
     return found

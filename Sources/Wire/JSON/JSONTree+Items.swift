@@ -5,7 +5,7 @@ extension JSONTree {
   struct Item {
     /// In a leaf, the offset of an entry's text, or the complement of its index in `entries`. Otherwise a node.
     var reference: Int32
-    private let bits: UInt32
+    private var bits: UInt32
 
     @inline(always)
     init(_ reference: Int32, width: Int32 = 1, depth: UInt8) {
@@ -18,6 +18,9 @@ extension JSONTree {
     var width: Int32 { Int32(bits >> 8) }
     /// The greatest nesting depth of the values.
     var depth: UInt8 { UInt8(truncatingIfNeeded: bits) }
+
+    @inline(always)
+    mutating func widen(by added: Int32) { bits = UInt32(truncatingIfNeeded: width &+ added) << 8 | bits & 0xFF }
   }
 
   /// A range of `items`.
@@ -35,7 +38,7 @@ extension JSONTree {
     case insert(entry: Int32)
     case remove
     /// Takes the depth from the entry, which must be in `entries`.
-    case update(addedWidth: Int32)
+    case update
   }
 
   /// The state of an iteration over a container's items.
@@ -72,15 +75,36 @@ extension JSONTree {
 
   /// The same, after copying the shared nodes that lead to it. The container must be unshared.
   @inline(always)
-  mutating func unsharedSlot(_ position: Int32, in container: Int32) -> Int32 {
-    var (node, rest): (Int32, Int32) = (unshare(node: containers[container].root.reference), position)
-    containers[container].root.reference = node
+  mutating func unsharedSlot(_ position: Int32, in container: Int32, addedWidth: Int32) -> Int32 {
+    var (parent, rest): (Item, Int32) = (containers[container].root, position)
+    parent.reference = unshare(node: parent.reference)
+    containers[container].root = parent
+    containers[container].root.widen(by: addedWidth)
     while true {
-      let slot: Int32 = find(&rest, in: nodes[node])
-      if nodes[node].isLeaf { return slot }
-      node = unshare(node: items[slot].reference)
-      items[slot].reference = node
+      let slot: Int32 = find(&rest, below: parent)
+      let isLeaf: Bool = nodes[parent.reference].isLeaf
+      parent = items[slot]
+      items[slot].widen(by: addedWidth)
+      if isLeaf { return slot }
+      parent.reference = unshare(node: parent.reference)
+      items[slot].reference = parent.reference
     }
+  }
+
+  /// Moves past the following items that are offsets, and returns the last offset.
+  @inline(always)
+  func skipOffsets(_ cursor: inout ItemCursor, after first: Int32, in container: Int32) -> Int32 {
+    var last: Int32 = first
+    while cursor.position < containers[container].count {
+      if cursor.slot == cursor.end { (cursor.slot, cursor.end) = leaf(cursor.position, in: container) }
+      let (start, end): (Int, Int) = (Int(cursor.slot), Int(cursor.end))
+      var slot: Int = start
+      while slot < end, items.base[slot].reference >= 0 { slot &+= 1 }
+      if slot > start { last = items.base[slot &- 1].reference }
+      (cursor.position, cursor.slot) = (cursor.position + Int32(slot - start), Int32(slot))
+      if slot < end { break }
+    }
+    return last
   }
 
   /// The next index in `items`, or nil after the last entry.
@@ -97,7 +121,7 @@ extension JSONTree {
 
   /// Changes the items of an unshared container.
   mutating func apply(_ change: Change, at position: Int32, in container: Int32) {
-    var (root, sibling): (Item, Item?) = apply(change, at: position, below: containers[container].root.reference)
+    var (root, sibling): (Item, Item?) = apply(change, at: position, below: containers[container].root)
     if let sibling {
       let start: Int32 = items.append(root)
       items.append(sibling)
@@ -108,21 +132,25 @@ extension JSONTree {
   }
 
   /// Returns the changed node, and its second half if it was split.
-  private mutating func apply(_ change: Change, at position: Int32, below shared: Int32) -> (Item, Item?) {
-    let node: Int32 = unshare(node: shared)
+  private mutating func apply(_ change: Change, at position: Int32, below parent: Item) -> (Item, Item?) {
+    let node: Int32 = unshare(node: parent.reference)
     var rest: Int32 = position
-    let slot: Int32 = find(&rest, in: nodes[node])
+    let slot: Int32 = find(&rest, below: Item(node, width: parent.width, depth: parent.depth))
     switch change {
     case _ where !nodes[node].isLeaf:
-      let (child, sibling): (Item, Item?) = apply(change, at: rest, below: items[slot].reference)
+      let old: Item = items[slot]
+      let (child, sibling): (Item, Item?) = apply(change, at: rest, below: old)
       items[slot] = child
+      if sibling == nil, child.width > 0, child.depth == old.depth {
+        return (Item(node, width: parent.width + child.width - old.width, depth: parent.depth), nil)
+      }
       if let sibling { insert(sibling, at: slot + 1, into: node) }
       if child.width == 0 { remove(slot, from: node) }
     case .insert(let entry): insert(Item(~entry, depth: entries[entry].depth), at: slot + min(rest, 1), into: node)
     case .remove: remove(slot, from: node)
-    case .update(let addedWidth):
+    case .update:
       let old: Item = items[slot]
-      items[slot] = Item(old.reference, width: old.width + addedWidth, depth: entries[~old.reference].depth)
+      items[slot] = Item(old.reference, width: old.width, depth: entries[~old.reference].depth)
     }
     guard nodes[node].count > Self.fanOut else { return (summary(node), nil) }
     let kept: UInt8 = nodes[node].count / 2
@@ -134,23 +162,28 @@ extension JSONTree {
 
   @inline(always)
   private func leaf(_ position: Int32, in container: Int32) -> (slot: Int32, end: Int32) {
-    var (node, rest): (Node, Int32) = (nodes[containers[container].root.reference], position)
+    var (parent, rest): (Item, Int32) = (containers[container].root, position)
     while true {
-      let slot: Int32 = find(&rest, in: node)
-      if node.isLeaf { return (slot, node.end) }
-      node = nodes[items[slot].reference]
+      let slot: Int32 = find(&rest, below: parent)
+      if nodes[parent.reference].isLeaf { return (slot, nodes[parent.reference].end) }
+      parent = items[slot]
     }
   }
 
   /// The item that covers a position, or else the last one. It makes the position relative to that item.
   @inline(always)
-  private func find(_ position: inout Int32, in node: Node) -> Int32 {
-    var slot: Int32 = node.start
-    while slot &+ 1 < node.end, position >= items[slot].width {
-      position &-= items[slot].width
+  private func find(_ position: inout Int32, below parent: Item) -> Int32 {
+    let node: Node = nodes[parent.reference]
+    if parent.width == Int32(node.count), position < parent.width {
+      defer { position = 0 }
+      return node.start &+ position
+    }
+    var (slot, last): (Int, Int) = (Int(node.start), Int(node.end) &- 1)
+    while slot < last, position >= items.base[slot].width {
+      position &-= items.base[slot].width
       slot &+= 1
     }
-    return slot
+    return Int32(truncatingIfNeeded: slot)
   }
 
   @inline(always)

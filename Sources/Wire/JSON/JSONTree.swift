@@ -111,7 +111,7 @@ struct JSONTree: ~Copyable {
       let old: Value = entries[index].value
       growth = value.text.count - old.text.count
       entries[index].value = value
-      if let step, value.depth != old.depth { apply(.update(addedWidth: 0), at: step.position, in: step.container) }
+      if let step, value.depth != old.depth { apply(.update, at: step.position, in: step.container) }
     }
     try updatePath(growth: growth, oldSize: oldSize)
   }
@@ -207,7 +207,7 @@ struct JSONTree: ~Copyable {
       let text: Span = Span(start: old.text.start, count: old.text.count + growth)
       entries[level.entry].value = Value(text: text, container: old.container, depth: depth, isEdited: true)
       if index > 0, depth != old.depth {
-        apply(.update(addedWidth: 0), at: level.position, in: entries[path[index - 1].entry].value.container)
+        apply(.update, at: level.position, in: entries[path[index - 1].entry].value.container)
       }
     }
     try limits.checkSize(size, oldSize: oldSize)
