@@ -47,16 +47,16 @@ import Testing
     return try JSONTree(validating: UnsafeRawBufferPointer(bytes), JSONLimits())
   }
 
-  /// Checks that a round of edits, after the first one, reads and allocates little, however large the document is.
+  /// Checks that a round of edits, after the first few, reads and allocates little, however large the document is.
   private func expectCheap(_ round: [Edit], in document: String, at location: SourceLocation = #_sourceLocation) throws
   {
     var tree: JSONTree = try tree(document)
     var costs: [Int] = []
-    for _ in 0...100 {
+    for _ in 0...105 {
       for edit in round { try edit.apply(to: &tree) }
       costs.append(tree.readBytes + tree.byteCount + tree.source.bytes.byteCount)
     }
-    #expect((costs[100] - costs[0]) / 100 < 1_000 * round.count, sourceLocation: location)
+    #expect((costs[105] - costs[5]) / 100 < 1_000 * round.count, sourceLocation: location)
     let longest: [Edit] = Array(Array(repeating: round, count: 10_000 / round.count).joined())
     #expect(refusal { _ = try patch(operations(longest), document) } == nil, sourceLocation: location)
   }
@@ -89,9 +89,11 @@ import Testing
       .test("/0", #"{"a":0,"b":[]}"#), .test("/0", #"{"a":1}"#), .test("/0", #"{"a":1,"c":[]}"#), .test("/0/b", "[1]"),
       .test("/0/b", "{}"), .test("/1", #""x""#), .test("", #"[{"a":1,"b":[]}]"#),
     ]
+    // These tests use up the allowance for comparing texts.
+    let equal: [Edit] = [.test("/0", #"{"b":1,"a":1,"b":[]}"#), .test("/0/a", "1"), .test("/0/b", "[]")]
     for test in tests {
-      let edits: String = operations([.test("/0", #"{"b":1,"a":1,"b":[]}"#), test])
-      #expect(refusal { _ = try patch(edits, document) } == JSONEditError(.testFailed, operation: 1))
+      let edits: String = operations(equal + [test])
+      #expect(refusal { _ = try patch(edits, document) } == JSONEditError(.testFailed, operation: 3))
     }
   }
 

@@ -4,8 +4,9 @@ import CXXHash
 // value, strings by their characters, arrays in order, objects by their members in any order. Of members with the same
 // name the last one counts.
 //
-// Values of similar size are compared as texts. A much longer value is compared through its expansion, which skips
-// white space and duplicates. So a test takes time in proportion to the expected value, once the other is expanded.
+// Values of similar size are compared as texts, and so are much longer ones until they add up to the document's size.
+// After that, such a value is compared through its expansion, which skips white space and duplicates. So repeated tests
+// take time in proportion to their expected values.
 extension JSONTree {
   /// - Throws: `.missing` or `.testFailed`.
   mutating func test(_ pointer: JSONPointer, equals expected: JSONValue) throws(JSONEditError) {
@@ -20,6 +21,10 @@ extension JSONTree {
     let kind: JSONValue.Kind = source.view(expected).kind
     guard kind == source.view(Span(start: value.text.start, count: 1)).kind else { return false }
     if value.text.count <= max(4 * expected.count, Self.shortText) { return textsAreEqual(value, expected) }
+    if value.text.count <= textAllowance {
+      textAllowance -= value.text.count
+      return textsAreEqual(value, expected)
+    }
     if value.depth > 0 { expand(value) }
     switch kind {
     case .array: return elementsAreEqual(value.container, expected)

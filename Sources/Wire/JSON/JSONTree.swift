@@ -18,6 +18,8 @@ struct JSONTree: ~Copyable {
   var sharedEntries: [Int32: Int32] = [:]
   /// The long numbers that were tested, by the offset of their text.
   var numbers: [Int32: JSONNumber] = [:]
+  /// The bytes of much longer values that tests may still compare as text, which is faster than expanding them.
+  var textAllowance: Int32
   private(set) var generation: Int32 = 0
   /// The memory of the expansions of large containers. It is linear in the text, which is expanded at most once.
   var indexBytes: Int = 0
@@ -38,6 +40,7 @@ struct JSONTree: ~Copyable {
     containers = JSONArena(capacity: patchSize / 8 + 8)
     nodes = JSONArena(capacity: patchSize / 8 + document.count / 32 + 8)
     items = JSONArena(capacity: document.count / 4 + 16)
+    textAllowance = Int32(document.count)
     self.limits = limits
     self.patchSize = patchSize
     let root: Value
