@@ -134,7 +134,8 @@ public final class KVClient: Sendable {
 
   /// A map of the cluster, with values of one type. It needn't exist.
   ///
-  /// `String`, `[UInt8]` and `Data` are stored as they are, any other type as JSON.
+  /// `String`, `[UInt8]` and `Data` are stored as they are, any other type as JSON. The empty name is an alias of
+  /// `default`.
   public func map<Value: Codable & Sendable>(_ name: String, of type: Value.Type = Value.self) -> KVMap<Value> {
     KVMap(client: self, name: name)
   }

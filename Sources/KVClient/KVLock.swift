@@ -26,7 +26,8 @@ extension KVMap {
     -> Value
   {
     if let value: Value = try await self[key] { return value }
-    return try await client.map(name + ".locks", of: String.self).lock(key).acquire().releasing {
+    let locks: KVMap<String> = client.map((name.isEmpty ? "default" : name) + ".locks")
+    return try await locks.lock(key).acquire().releasing {
       if let entry: KVEntry<Value> = try await get(key, read: .linearizable) { return entry.value }
       let value: Value = try await compute()
       do {

@@ -72,6 +72,8 @@ extension KVMap {
   public func removeMap(concern: KVConcern = .majority) async throws -> Int { try await deleteKeys("*", concern) }
 
   private func deleteKeys(_ selector: String, _ concern: KVConcern) async throws -> Int {
+    // An empty name is more likely an unset variable than a request to delete the default map's keys.
+    guard !name.isEmpty else { throw KVError(.invalidRequest, reason: "The map's name is empty.") }
     var terms: ClientTerms = ClientTerms()
     if concern != .majority { terms.concern = concern.frameConcern }
     var (total, next): (Int, String?) = (0, "")

@@ -24,8 +24,12 @@ extension Checks {
       try await kv.map(name).update("a", to: 1)
       expect(try await kv.log(name).append(1) == 1)
     }
-    try await kv.map("").update("unnamed", to: 1)
+    let unnamed: KVMap<Int> = kv.map("")
+    try await unnamed.update("unnamed", to: 1)
+    await expectRefusal(400) { try await unnamed.removeAll(prefix: "unnamed") }
+    await expectRefusal(400) { try await unnamed.removeMap() }
     expect(try await kv.map("default")["unnamed"] == 1)
+    expect(try await unnamed.getOrCompute("computed") { 2 } == 2)
   }
 
   static func sizeLimits(_ kv: KVClient) async throws {
