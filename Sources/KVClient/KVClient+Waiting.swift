@@ -8,35 +8,73 @@ extension KVClient {
   /// Whether another caller may wait for a lock at a node. Concurrent callers can exceed the limit slightly.
   var canWaitAtNode: Bool { waitingWrites.load(ordering: .relaxed) < Self.maximumWaitingWrites }
 
-  /// Executes a write that waits at the node. The wait is added to the client's timeout.
+  /// Executes an operation that obtains a lock or a job. The wait is added to the client's timeout.
   ///
-  /// No frame cancels such a write. If the caller is cancelled, it continues, and `undo` gets its result.
+  /// No frame cancels an operation. So if the caller is cancelled, the call continues, and `undo` gets its result.
+  ///
+  /// - Parameter withdrawal: an operation that ends the wait at the node; nil to let the wait run out.
+  func claimingCall(
+    _ operation: ClientOperation, wait: Duration, withdrawal: ClientOperation? = nil,
+    undo: @escaping @Sendable (ClientAnswer) async throws -> Void
+  ) async -> Result<ClientAnswer, ClientFailure> {
+    guard !Task.isCancelled else { return .failure(.cancelled) }
+    let (finished, signal) = AsyncStream<Void>.makeStream()
+    let isCounted: Bool = operation.writeWait != nil
+    if isCounted { waitingWrites.add(1, ordering: .relaxed) }
+    let call: Task<Result<ClientAnswer, ClientFailure>, Never> = Task {
+      defer {
+        if isCounted { self.waitingWrites.subtract(1, ordering: .relaxed) }
+        signal.finish()
+      }
+      return await patientCall(operation, wait: wait)
+    }
+    for await _ in finished {}
+    guard Task.isCancelled else { return await call.value }
+    let withdrawing: Task<Void, any Error>? = withdrawal.map { withdrawal in
+      Task {
+        // An attempt may obtain the lock, so only the pauses between attempts can be cancelled.
+        while await !Task(operation: { await withdraw(withdrawal, undo: undo) }).value {
+          try await Task.sleep(for: .seconds(1))
+        }
+        call.cancel()
+      }
+    }
+    Task {
+      let result: Result<ClientAnswer, ClientFailure> = await call.value
+      withdrawing?.cancel()
+      try? await undo(check(result))
+    }
+    return .failure(.cancelled)
+  }
+
+  /// Returns whether a node has saved a result, which ends the wait.
+  private func withdraw(_ operation: ClientOperation, undo: (ClientAnswer) async throws -> Void) async -> Bool {
+    guard case .success(let reply) = await patientCall(operation, wait: .zero) else { return false }
+    if !reply.isFailure { try? await undo(reply) }
+    return !reply.isFailure || reply.status == 412
+  }
+
+  /// Executes a put that waits for its key to be absent, or a take that waits for a message: see `claimingCall`.
   func waitingCall(
     _ kind: FrameOperation, map: [UInt8], key: String, value: [UInt8], terms: ClientTerms, wait: Duration?,
     undo: @escaping @Sendable (ClientAnswer) async throws -> Void
   ) async throws -> ClientAnswer {
-    try Task.checkCancellation()
     var terms: ClientTerms = terms
-    terms.once = retryKey(waits: wait != nil)
-    terms.range = wait.map { FrameRange(from: UInt64(max(0, $0.milliseconds))) }
     let operation: ClientOperation
+    var withdrawal: ClientOperation?
     do throws(ClientFailure) {
+      if kind == .put, wait != nil {
+        // The same put without a wait saves a result under this key. The node replays that to the waiting one.
+        terms.once = ordinaryKey()
+        withdrawal = try ClientOperation(kind, map: map, key: key, value: value, terms: terms)
+      } else {
+        terms.once = retryKey(waits: wait != nil)
+      }
+      terms.range = wait.map { FrameRange(from: UInt64(max(0, $0.milliseconds))) }
       operation = try ClientOperation(kind, map: map, key: key, value: value, terms: terms)
     } catch {
       throw error.error
     }
-    let (finished, signal) = AsyncStream<Void>.makeStream()
-    if wait != nil { waitingWrites.add(1, ordering: .relaxed) }
-    let call: Task<ClientAnswer, any Error> = Task {
-      defer {
-        if wait != nil { self.waitingWrites.subtract(1, ordering: .relaxed) }
-        signal.finish()
-      }
-      return try check(await patientCall(operation, wait: wait ?? .zero))
-    }
-    for await _ in finished {}
-    guard Task.isCancelled else { return try await call.value }
-    Task { try? await undo(call.value) }
-    throw CancellationError()
+    return try check(await claimingCall(operation, wait: wait ?? .zero, withdrawal: withdrawal, undo: undo))
   }
 }

@@ -145,8 +145,11 @@ public final class KVClient: Sendable {
   /// - Parameter waits: whether the write may stay at a node for long, where it would hold back a session's floor.
   func retryKey(waits: Bool = false) -> ClientRetryKey? {
     guard isIdempotent else { return nil }
-    return waits ? .ordinary(identity, writes.add(1, ordering: .relaxed).newValue) : .session
+    return waits ? ordinaryKey() : .session
   }
+
+  /// A new idempotency key that belongs to no session.
+  func ordinaryKey() -> ClientRetryKey { .ordinary(identity, writes.add(1, ordering: .relaxed).newValue) }
 
   /// Executes a write whose result may be too large for nodes to keep for retries. It is then sent again without an
   /// idempotency key.

@@ -169,7 +169,10 @@ struct Worker<Value: Codable & Sendable>: Sendable {
     }
     while true {
       try Task.checkCancellation()
-      let result = await map.client.resumingCall(question, wait: .milliseconds(Int(ClientJob.patience)))
+      let result = await map.client.claimingCall(question, wait: .milliseconds(Int(ClientJob.patience))) { reply in
+        if let job = ClientJob(reply) { try await send(ClientJob.answer(status: 0, reply: ([], 0)), for: job) }
+      }
+      if case .failure(.unavailable) = result, !map.client.eventList.isOver { continue }
       guard let job = ClientJob(try map.client.check(result)) else { continue }
       let answer = await answer(job)
       // Others do the job again if nobody hears of this answer. A task that is cancelled could send nothing.

@@ -123,7 +123,12 @@ public struct KVLock: Sendable {
     // The time to live started at an unknown moment of the wait. A renewal gives it a known start.
     if sent.duration(to: .now) > ttl / 3 {
       sent = .now
-      guard try await Task(operation: { try await renew(revision) }).value else { return nil }
+      do {
+        guard try await renew(revision) else { return nil }
+      } catch {
+        Task { try? await remove(revision) }
+        throw error
+      }
     }
     return KVLease(self, revision, since: sent)
   }

@@ -67,6 +67,7 @@ import Logging
       } catch {
         return print(error)
       }
+    case "cancel": try await cancelWaiters(address, isIdempotent: arguments[3] == "idempotent")
     case "outlive": try await outliveCluster(address)
     case "used":
       var configuration = KVClient.Configuration(join: [address])

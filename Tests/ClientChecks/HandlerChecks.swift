@@ -40,6 +40,17 @@ extension Checks {
     if case .success = await server.result { expect(false) }
   }
 
+  /// The polls of a cancelled worker must not keep a request until the job timeout of 10 seconds.
+  static func replacedWorker(_ kv: KVClient) async throws {
+    let numbers: KVMap<Int> = kv.map("replaced", of: Int.self)
+    for generation in 1...2 {
+      let worker: Task<Void, any Error> = Task { try await numbers.handle("ask", of: Int.self) { _ in generation } }
+      for _ in 0..<20 { expect(try await numbers.send("k", "ask", 0, timeout: .seconds(8)) == generation) }
+      worker.cancel()
+      await expectError(matching: { $0 is CancellationError }, { try await worker.value })
+    }
+  }
+
   /// Requests that nobody waits for: more than may be under way at once.
   static func unawaitedRequests(_ kv: KVClient) async throws {
     let numbers = kv.map("unawaited", of: Int.self)

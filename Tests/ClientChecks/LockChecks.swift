@@ -1,3 +1,4 @@
+import Foundation
 import KVClient
 
 extension Checks {
@@ -46,6 +47,28 @@ extension Checks {
     expect(try await next?.release() == true)
     expect(lease.revision < next!.revision)
     expect(KVRevision("1-9-10")! < KVRevision("1-10-9")!)
+  }
+
+  /// Cancels 20 waiters of the lock `door` when a line arrives on the standard input, and exits after another line.
+  static func cancelWaiters(_ address: String, isIdempotent: Bool) async throws {
+    var configuration: KVClient.Configuration = KVClient.Configuration(join: [address])
+    configuration.isIdempotent = isIdempotent
+    let kv: KVClient = try await KVClient(configuration: configuration)
+    let lock: KVLock = kv.map("locks", of: String.self).lock("door")
+    let waiters: [Task<KVLease, any Error>] = (0..<20).map { _ in Task { try await lock.acquire() } }
+    await nextLine()
+    for waiter in waiters { waiter.cancel() }
+    await nextLine()
+    kv.close()
+  }
+
+  private static func nextLine() async {
+    await withCheckedContinuation { continuation in
+      Thread.detachNewThread {
+        _ = readLine()
+        continuation.resume()
+      }
+    }
   }
 
   private static func failingRenewals() async throws {

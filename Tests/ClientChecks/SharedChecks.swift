@@ -27,6 +27,7 @@ extension Checks {
     try await locks(kv)
     try await replicas(kv)
     try await handlers(kv)
+    try await replacedWorker(kv)
     try await unawaitedRequests(kv)
     try await oversizedChange(kv)
     try await handlerLimits(kv)

@@ -45,6 +45,23 @@ def test_connections_events_and_concurrent_clients(programs, start):
     check(programs, address(start()))
 
 
+@pytest.mark.parametrize("keys", ["idempotent", "none"])
+def test_cancelled_waiters_of_a_lock_leave_the_node(programs, start, keys):
+    def waiting():
+        return int(re.search(rb"^kvd_answers_waiting (\d+)", node.call("GET", "/metrics").body, re.MULTILINE)[1])
+
+    node = start("--cores", "1")
+    assert node.call("PUT", "/v1/maps/locks/door", "ada").status == 201
+    with subprocess.Popen([programs / "client-checks", address(node), "cancel", keys], stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE, bufsize=0) as program:
+        until(lambda: waiting() >= 20, "20 waiters")
+        program.stdin.write(b"cancel\n")
+        # The client's poll for the ring remains.
+        until(lambda: waiting() <= 1, "no waiters", 20)
+        assert node.call("GET", "/v1/maps/locks/door").body == b"ada"
+        assert program.communicate()[0] == b"all is well\n"
+
+
 def test_a_used_cluster_is_not_restored_and_the_coder_is_configurable(programs, start):
     check(programs, address(start()), "used")
 
