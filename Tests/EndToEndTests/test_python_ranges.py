@@ -83,3 +83,12 @@ def test_a_log_is_read_from_its_end(connect: Any, node: Node, space: str) -> Non
     for options in {"last": -1}, {"start": 1, "last": 1}:
         with pytest.raises(ValueError):
             next(log.messages(**options))
+
+
+def test_a_log_is_read_to_its_end_however_it_grows_meanwhile(connect: Any, node: Node, space: str) -> None:
+    log = connect(address(node)).log(space)
+    assert node.call("POST", f"/v1/logs/{space}?split=lines", "1\n" * 1100).status == 201
+    messages = log.messages(follow=False)
+    assert next(messages).position == 1
+    log.append(2)
+    assert [message.position for message in messages] == list(range(2, 1101))

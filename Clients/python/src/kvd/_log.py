@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import math
 from dataclasses import dataclass, field
 from functools import cache, cached_property
 from typing import Any, Generic, Literal, TypeVar
@@ -85,8 +86,8 @@ class LogOperations(Generic[V]):
         """Iterates over the messages from position `start`, or from the oldest. "now" skips those that exist when the
         iteration starts. `last` starts that many messages before the end instead.
 
-        It waits for new messages until the iterator or the client is closed. With `follow=False` it ends after the
-        last one, and each page has the client's timeout.
+        It waits for new messages until the iterator or the client is closed. With `follow=False` it ends after those
+        that exist when the iteration starts, and each page has the client's timeout.
         """
         core = self._core
         cursor: object = start or None
@@ -95,7 +96,7 @@ class LogOperations(Generic[V]):
                 raise ValueError("last must not be negative, and cannot be combined with start.")
             cursor = -last or "now"
         expected = start if isinstance(start, int) and start > 0 else None
-        has_gap = False
+        has_gap, end = False, math.inf
         # The first request does not wait: its cursor fixes what "now" is, and which log the position refers to.
         wait = ""
         while True:
@@ -110,11 +111,15 @@ class LogOperations(Generic[V]):
                 response = yield from core.call(Call(_READ, "GET", self._path, query, core.deadline(None)))
             page, messages = parse_page(check(response).body.decode())
             has_gap = has_gap or page.get("reset", False) or expected is not None and page["first"] > expected
+            if not follow:
+                end = min(end, page["last"])
             for message in messages:
+                if message["position"] > end:
+                    return
                 yield Emit(Message(message["position"], has_gap, scanned_bytes(message), self._codec))
                 has_gap = False
             cursor, expected = page["cursor"], page["next"]
-            if not follow and page["next"] > page["last"]:
+            if page["next"] > end:
                 return
 
     @operation
