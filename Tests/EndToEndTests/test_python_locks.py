@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kvd
+from kvd._asyncio import CALLS_PER_TURN
 from kvd._clock import uptime
 from node import lasts, until
 from python_client import Proxy, address, background
@@ -192,4 +193,36 @@ def test_a_cancelled_computation_frees_its_lock_and_a_newer_value_stays(node, sp
             task.cancel()
             assert (await values.get_or_compute("k", overtaken, wait=5), await values.get("k")) == ("old", "new")
 
+    asyncio.run(main())
+
+
+def test_a_lock_is_acquired_although_a_round_trip_takes_half_its_ttl(connect, node, space, monkeypatch):
+    def delay(data):
+        elapsed.append(40)
+        return data
+
+    elapsed = []
+    monkeypatch.setattr("kvd._lock.uptime", lambda: uptime() + sum(elapsed))
+    with Proxy(node) as proxy:
+        lock = connect(proxy.address).map(space).lock("door", ttl=60)
+        assert lock.holder() is None
+        proxy.on_request = lambda data: delay(data) if b"/door" in data else data
+        assert background(lock.acquire, timeout=1).result(20)
+
+
+def test_a_task_that_is_cancelled_as_it_leaves_a_lock_releases_it_in_a_busy_client(node, space):
+    async def hold(locks, lock):
+        async with lock:
+            tasks.extend(asyncio.create_task(locks.get("other")) for _ in range(2 * CALLS_PER_TURN))
+            await asyncio.sleep(0)
+            asyncio.current_task().cancel()
+
+    async def main():
+        async with kvd.AsyncClient(address(node)) as kv:
+            lock = kv.map(space).lock("door", ttl=600)
+            await asyncio.wait([asyncio.create_task(hold(kv.map(space), lock))])
+            await asyncio.gather(*tasks)
+            assert await kv.map(space).lock("door").acquire(timeout=10)
+
+    tasks = []
     asyncio.run(main())

@@ -22,7 +22,7 @@ from ._errors import ClosedError, KVError, LockLostError, RefusedError, Unavaila
 from ._events import logger
 from ._http import Response
 from ._keys import KeyOperations, revision_of
-from ._methods import operation
+from ._methods import cleanup, operation
 from ._types import Duration, Revision, check_key, seconds, ttl_parameters
 
 # Seconds that a request gets even if the timeout of `acquire` ends sooner.
@@ -205,9 +205,11 @@ class LockOperations:
             if response.status == 412:
                 return False if waited else None
             lease = Lease(revision_of(response), began + self._ttl, self._core.process, weakref.ref(_caller()))
-            # After a long wait, little of the lease may be certain.
-            while lease.valid_until and uptime() > lease.valid_until - self._ttl / 2:
+            # After a long wait, little of the lease may be certain. On a slow link, no renewal leaves half of it.
+            margin = self._ttl / 2
+            while lease.valid_until and uptime() > lease.valid_until - margin:
                 yield from self._renew(lease, self._deadline(give_up_at))
+                margin = 0
             if not lease.valid_until:
                 return False
             lease.cancel_renewal = self._runtime.spawn(_keep(self, lease))
@@ -315,7 +317,7 @@ class LockOperations:
             # It runs apart from the renewal, which `release` cancels.
             self._runtime.spawn(report(self._on_lost))
 
-    @operation
+    @cleanup
     def release(self) -> Op[None]:
         """Releases the lock. Raises `LockLostError` if it was lost in the meantime."""
         return self._release()

@@ -75,7 +75,7 @@ def _reported(listener: Callable[[CallReport], object], name: str, call: Op[T]) 
         notify(listener, CallReport(name, outcome, monotonic() - began))
 
 
-def operation(function: Callable[Concatenate[Any, P], Op[T]]) -> Operation[P, T]:
+def operation(function: Callable[Concatenate[Any, P], Op[T]], takes_turns: bool = True) -> Operation[P, T]:
     """Turns a generator method into a public method of both APIs."""
     def blocking(self: Any, *args: Any, **kwargs: Any) -> Any:
         call, listener = function(self, *args, **kwargs), self._core.on_call
@@ -84,7 +84,7 @@ def operation(function: Callable[Concatenate[Any, P], Op[T]]) -> Operation[P, T]
     async def asynchronous(self: Any, *args: Any, **kwargs: Any) -> Any:
         runtime = self._runtime
         runtime.allowance -= 1
-        if runtime.allowance < 0:
+        if runtime.allowance < 0 and takes_turns:
             await runtime.await_turn()
         call, listener = function(self, *args, **kwargs), self._core.on_call
         return await runtime.run(_reported(listener, function.__name__, call) if listener else call)
@@ -92,6 +92,11 @@ def operation(function: Callable[Concatenate[Any, P], Op[T]]) -> Operation[P, T]
     result = get_args(function.__annotations__["return"])[2]
     setattr(blocking, "_asynchronous", _present(asynchronous, function, result))
     return cast("Operation[P, T]", _present(blocking, function, result))
+
+
+def cleanup(function: Callable[Concatenate[Any, P], Op[T]]) -> Operation[P, T]:
+    """Like `operation`, for a method that handles its own cancellation. It starts at once, even in a busy client."""
+    return operation(function, takes_turns=False)
 
 
 def iteration(function: Callable[Concatenate[Any, P], Items[T]]) -> Iteration[P, T]:
