@@ -188,8 +188,9 @@ def test_a_client_learns_that_a_map_is_checked_and_stops_pipelining_its_writes(n
 
 
 def test_an_asyncio_client_outlives_its_event_loop(node, space):
-    values = kvd.AsyncClient(address(node)).map(space)
-    assert [asyncio.run(values.increment("n")) for _ in range(2)] == [1, 2]
+    values, descriptors = kvd.AsyncClient(address(node)).map(space), len(os.listdir("/proc/self/fd"))
+    assert [asyncio.run(values.increment("n")) for _ in range(20)] == list(range(1, 21))
+    assert len(os.listdir("/proc/self/fd")) <= descriptors
 
 
 def test_threads_share_requests_and_get_their_own_results(proxy, space):

@@ -8,7 +8,7 @@ import contextlib
 import itertools
 import math
 from collections import defaultdict, deque
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable
 from time import monotonic
 from typing import Any
 
@@ -254,6 +254,17 @@ class Pool:
         self._idle: dict[Address, list[Connection]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._due = math.inf
+        # `asyncio.run` closes the unfinished asynchronous generators before it closes its loop.
+        self._finalizer = self._close_idle_at_shutdown()
+        with contextlib.suppress(StopIteration):
+            self._finalizer.asend(None).send(None)
+
+    async def _close_idle_at_shutdown(self) -> AsyncGenerator[None, None]:
+        try:
+            yield
+        finally:
+            for connection in itertools.chain(*self._idle.values()):
+                connection.close()
 
     @property
     def connections(self) -> int:
@@ -422,3 +433,5 @@ class Pool:
             task.cancel()
         if self._timer:
             self._timer.cancel()
+        with contextlib.suppress(StopIteration):
+            self._finalizer.aclose().send(None)
