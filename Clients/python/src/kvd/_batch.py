@@ -1,5 +1,6 @@
 """The formats of a batch that applies one operation to many keys: binary, and JSON for nodes before 0.5.0."""
 
+import functools
 import io
 import json
 import struct
@@ -20,6 +21,11 @@ HANDLER_STATUS = 1000
 NO_VERSION = (0, 0, 0)
 _CODES = {1: "lapsed", 2: "upgrade-required", 3: "stale-ticket", 4: "results-full", 5: "acknowledged"}
 _versions = struct.Struct(">IIQ").iter_unpack
+
+
+@functools.lru_cache
+def _query(op: str, name: str, content_type: str | None, ttl: str | None) -> str:
+    return f"&op={op}&map={name}" + parameter("type", content_type) + parameter("ttl", ttl)
 
 
 @dataclass(slots=True)
@@ -49,7 +55,7 @@ class Batch:
 
     def query(self) -> str:
         """Returns the parameters of the binary format."""
-        return f"&op={self.op}&map={self.map}" + parameter("type", self.content_type) + parameter("ttl", self.ttl)
+        return _query(self.op, self.map, self.content_type, self.ttl)
 
     def encode(self, is_binary: bool) -> bytes:
         if is_binary:
@@ -105,11 +111,12 @@ class Results(NamedTuple):
     def decode(cls, body: bytes, count: int, is_binary: bool) -> "Results":
         if not is_binary:
             return cls.of(list(map(_parse_result, json.loads(body))))
-        lengths, values = struct.unpack_from(f">{count}I", body, 4 + 20 * count), io.BytesIO(body)
-        has_bodies = values.seek(4 + 24 * count) < len(body)
+        bodies = [b""] * count
+        if len(body) > 4 + 24 * count:
+            (values := io.BytesIO(body)).seek(4 + 24 * count)
+            bodies = list(map(values.read, struct.unpack_from(f">{count}I", body, 4 + 20 * count)))
         return cls(struct.unpack_from(f">{count}H", body, 4), body[4 + 3 * count:4 + 4 * count],
-                   list(_versions(body[4 + 4 * count:4 + 20 * count])),
-                   list(map(values.read, lengths)) if has_bodies else [b""] * count)
+                   list(_versions(body[4 + 4 * count:4 + 20 * count])), bodies)
 
 
 def _parse_result(item: dict[str, object]) -> Result:

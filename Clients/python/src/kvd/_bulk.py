@@ -9,7 +9,7 @@ from typing import TypeVar
 from ._batch import NO_VERSION, Batch, Results
 from ._call import JOB_TIME, RETRYABLE, Call, Kind, check
 from ._cluster import TIMED_RESULTS_VERSION
-from ._codec import JSON_TYPE, TEXT_STARTS, TEXT_TYPE, content_type, decode
+from ._codec import JSON_TYPE, TEXT_STARTS, TEXT_TYPE, content_type, decode, encode_all
 from ._effects import Op, backoff
 from ._errors import KVError, PartialError, UnavailableError, UnknownOutcomeError
 from ._http import BINARY_BATCH, Response, is_batch, is_binary_batch
@@ -212,7 +212,7 @@ class BulkOperations(KeyOperations[V]):
                  timeout: Duration | None = None) -> Op[None]:
         """Stores many values, not atomically. Raises `PartialError` unless all succeed, or all fail alike."""
         keys, deadline, codec = _key_list(values), self._core.deadline(timeout), self._codec
-        encoded = list(map(codec.encode, values.values()))
+        encoded = encode_all(codec, values.values())
         large: dict[str, bytes] = {}
         if keys and max(map(len, encoded)) > MAX_BATCHED_VALUE:
             large = {key: data for key, data in zip(keys, encoded) if len(data) > MAX_BATCHED_VALUE}

@@ -3,7 +3,7 @@
 import json
 import re
 from base64 import b64decode, b64encode
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar, cast
 
@@ -45,9 +45,17 @@ def _encode_text(value: str) -> bytes:
 
 
 def _encode_bytes(value: bytes) -> bytes:
+    if type(value) is bytes:
+        return value
     if not isinstance(value, (bytes, bytearray, memoryview)):
         raise TypeError(f"The codec BYTES stores bytes, not {type(value).__name__}.")
     return bytes(value)
+
+
+def encode_all(codec: Codec[V], values: Iterable[V]) -> list[bytes]:
+    """Bytes need no call for each value."""
+    items: list[Any] = list(values)
+    return items if codec is BYTES and set(map(type, items)) == {bytes} else list(map(codec.encode, items))
 
 
 def _json_encoder() -> Callable[[Any], bytes]:

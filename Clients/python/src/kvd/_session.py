@@ -56,6 +56,8 @@ class BatchLine:
             return
         with self._lock:
             self._tickets.pop(ticket, None)
+            if not self._tickets:
+                return
         for _, waiters in self._front().values():
             waiters.wake_one()
 
@@ -68,7 +70,7 @@ class Session:
     """Writes whose results one floor acknowledges."""
 
     def __init__(self) -> None:
-        # The deadlines of the unfinished writes, by sequence number.
+        # The deadlines of the unfinished writes, by sequence number and in that order.
         self.unfinished: dict[int, float] = {}
         # Of a spare session, the scope of all its unfinished writes.
         self.scope = ""
@@ -92,7 +94,11 @@ class Session:
         # A write is not retried after its deadline. That also removes one that a KeyboardInterrupt has left behind.
         while floor < self.next and unfinished.get(floor, 0) < now:
             unfinished.pop(floor, None)
-            floor += 1
+            try:
+                floor = next(iter(unfinished), self.next)
+            except RuntimeError:
+                # Another thread has just ended a write.
+                continue
         self.floor = floor
         return self.next - floor <= MAX_LAG and self.next <= MAX_SEQUENCE
 
@@ -128,8 +134,10 @@ class Sessions:
         """
         with self._lock:
             session = self._shared
+            if not session.unfinished and session.next <= MAX_SEQUENCE:
+                session.floor = session.next
             # Among concurrent writes, the floor rarely moves and no limit is near.
-            if is_legacy or session.floor not in session.unfinished or session.next - session.floor > LEGACY_WINDOW:
+            elif is_legacy or session.floor not in session.unfinished or session.next - session.floor > LEGACY_WINDOW:
                 if not (available := self._available(call, name, writes, is_legacy)):
                     return None
                 session = available
