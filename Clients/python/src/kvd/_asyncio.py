@@ -86,8 +86,8 @@ class AsyncRuntime:
             pool = self._pool()
         try:
             effect = next(operation)
-            while not isinstance(effect, Emit):
-                if isinstance(effect, Request):
+            while True:
+                if type(effect) is Request:
                     future = pool.submit(effect)
                     try:
                         result = await future
@@ -97,13 +97,14 @@ class AsyncRuntime:
                         raise
                     effect = operation.send(result)
                     continue
+                if isinstance(effect, Emit):
+                    return effect
                 try:
                     result = await self._perform(effect)
                 except Exception as error:
                     effect = operation.throw(error)
                 else:
                     effect = operation.send(result)
-            return effect
         except StopIteration as end:
             return end.value
         except BaseException:

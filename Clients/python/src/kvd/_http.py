@@ -9,6 +9,7 @@ from ._errors import inferred_code, status_code
 
 if TYPE_CHECKING:
     from ._cluster import Address
+    from ._types import Revision
 
 MAX_HEAD = 65536
 BINARY_BATCH = "application/vnd.kvd.batch"
@@ -46,7 +47,7 @@ class Response:
         # The ETag without its quotes, if it is a revision.
         self.tag = tag
         # Of a successful write to a key: the parsed tag.
-        self.version: tuple[int, ...] = ()
+        self.version: "Revision | None" = None
         # Of an event stream: where to read the body.
         self.subscription: Subscription | None = None
         # Whether an earlier attempt of the write may have been applied.
@@ -165,13 +166,16 @@ class Parser:
         if self._rest:
             data = self._rest + data
         responses: list[Response] = []
-        index = 0
+        index, size = 0, len(data)
         try:
-            while index < len(data):
+            while index < size:
                 if self._response is None and (match := _USUAL.match(data, index)):
                     head, status, length, tag = match.group(0, 1, 2, 3)
-                    start = index + len(head)
-                    if (end := start if length == b"0" else start + int(length)) <= len(data):
+                    if length == b"0":
+                        responses.append(Response(_SUCCESSES[status], head, tag.decode()))
+                        index = match.end()
+                        continue
+                    if (end := (start := match.end()) + int(length)) <= size:
                         responses.append(Response(_SUCCESSES[status], head, tag.decode(), data[start:end]))
                         index = end
                         continue
@@ -182,7 +186,7 @@ class Parser:
         except ValueError:
             raise ProtocolError("The response is not valid HTTP/1.1.") from None
         self._rest = data[index:]
-        if len(self._rest) > MAX_HEAD:
+        if size - index > MAX_HEAD:
             raise ProtocolError("The response's headers are too long.")
         return responses
 

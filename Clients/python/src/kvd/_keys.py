@@ -3,12 +3,12 @@
 import contextlib
 import json
 import operator
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from time import monotonic
 from typing import Any, Generic, TypeVar
 
 from ._call import JOB_TIME, Call, Kind, check
-from ._cluster import CURRENT_VERSION
+from ._cluster import CURRENT_VERSION, TIMED_RESULTS_VERSION
 from ._codec import JSON, JSON_TYPE, TEXT_STARTS, TEXT_TYPE, Codec, decode, dumps
 from ._core import Core
 from ._effects import Op, Runtime
@@ -20,6 +20,7 @@ from ._types import (
     Concern, Condition, Duration, Entry, Mode, ReadLevel, Revision, Settings, check_name, concern_parameter,
     condition_field, format_duration, is_plain_key, parameter, parse_duration, quote_key, ttl_parameters)
 
+T = TypeVar("T")
 V = TypeVar("V")
 
 # Seconds after which a write suggests that workers check the map's writes.
@@ -39,6 +40,8 @@ _READ_SETTINGS = Kind("list", has_member("settings"), has_timeout=False)
 _WRITE_SETTINGS = Kind("settings", has_member("settings"), is_write=True, has_timeout=False, wait=2)
 _TEXT_HEADER = f"Content-Type: {TEXT_TYPE}\r\n"
 _RETURN_PREVIOUS = "Prefer: return=representation\r\n"
+# The constructor of a named tuple is a Python function.
+_new_tuple = tuple.__new__
 
 
 def write_kind(concern: Concern | None) -> Kind:
@@ -46,10 +49,12 @@ def write_kind(concern: Concern | None) -> Kind:
 
 
 def revision_of(response: Response) -> Revision:
+    if response.version:
+        return response.version
     if response.status >= 300 or not response.tag:
         check(response)
         raise UnknownOutcomeError("The write was applied, but its revision is unknown: the data has been restored.")
-    return tuple.__new__(Revision, parse_version(response.tag))
+    return _new_tuple(Revision, parse_version(response.tag))
 
 
 def integer(name: str, value: int | None) -> str:
@@ -113,15 +118,20 @@ class KeyOperations(Generic[V]):
 
     def _write(self, key: str, call: Call, sending: Op[Response] | None = None) -> Op[Response]:
         """Sends a write, by default with a session key, and remembers its revision."""
+        return self._write_for(lambda response: response, key, call, sending)
+
+    def _write_for(self, result: Callable[[Response], T], key: str, call: Call, sending: Op[Response] | None = None
+                   ) -> Op[T]:
+        """Like `_write`, but converts the response, which saves the caller a generator of its own."""
         core = self._core
         count, began = core.writes.count, monotonic()
         if sending:
             response = yield from sending
         elif call.kind.wait == JOB_TIME:
             response = yield from core.write_with_key(call, core.ordinary_key())
-        elif reservation := core.try_session(call, self.name, 1):
+        elif core.is_idempotent and core.monitor.is_ready and core.cluster.version >= TIMED_RESULTS_VERSION \
+                and (reservation := (sessions := core.sessions).begin(call, self.name, 1, False)):
             # This is `Core.write` without its generator, since this is the hot path.
-            sessions = core.sessions
             try:
                 response = yield from core.call(call)
             finally:
@@ -129,16 +139,17 @@ class KeyOperations(Generic[V]):
         else:
             response = yield from core.write(call, self.name)
         if response.status < 300 and response.tag:
-            version = response.version = parse_version(response.tag)
+            partition, epoch, offset = response.tag.split("-")
+            version = response.version = _new_tuple(Revision, (int(partition), int(epoch), int(offset)))
             is_deletion = call.method == "DELETE" and "&at=" not in call.query
             core.writes.record(self.name, key, version + DELETED if is_deletion else version, count)
-            if call.partition >= 0 and call.partition != version[0]:
+            if call.partition != version[0] and call.partition >= 0:
                 core.ring.learn(self.name, key, version[0])
         now = core.ring.written_at = monotonic()
         # Writes that wait for workers must not be pipelined, or a slow check would delay those of other keys.
         if now - began > SLOW_WRITE and call.kind.is_grouped:
             yield from self._learn_mode(call.deadline)
-        return response
+        return result(response)
 
     def _replace(self, key: str, call: Call) -> Op[V | None]:
         """Sends a write that returns the previous value."""
@@ -227,9 +238,8 @@ class KeyOperations(Generic[V]):
             ) -> Op[Revision]:
         """Stores a value and returns its revision. With `renew=False` an existing key keeps its time to live."""
         query = "" if ttl is None and renew else ttl_parameters(ttl, renew)
-        response = yield from self._write(
-            key, self._put(key, value, query, self._core.deadline(timeout), concern, condition))
-        return tuple.__new__(Revision, response.version) if response.version else revision_of(response)
+        return self._write_for(
+            revision_of, key, self._put(key, value, query, self._core.deadline(timeout), concern, condition))
 
     @operation
     def exchange(self, key: str, value: V, *, ttl: Duration | None = None, condition: Condition | None = None,
@@ -288,7 +298,7 @@ class KeyOperations(Generic[V]):
               condition: Condition | None, concern: Concern | None, timeout: Duration | None) -> Op[Revision]:
         call = self._write_call(method, key, query + ttl_parameters(ttl), self._core.deadline(timeout), concern,
                                 condition, body, f"Content-Type: {label}\r\n")
-        return revision_of((yield from self._write(key, call)))
+        return self._write_for(revision_of, key, call)
 
     @operation
     def get_at(self, key: str, at: str, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Op[Any]:

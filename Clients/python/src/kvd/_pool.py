@@ -9,6 +9,7 @@ import itertools
 import math
 from collections import defaultdict, deque
 from collections.abc import AsyncGenerator, Callable
+from operator import itemgetter
 from time import monotonic
 from typing import Any
 
@@ -19,6 +20,7 @@ from ._http import Parser, ProtocolError
 from ._sockets import resolve
 
 Call = tuple[Request, "asyncio.Future[Any]"]
+_request_of = itemgetter(0)
 
 # Deadlines are checked together, at most this often (seconds), because a timer for each call would double its cost.
 TIMER_RESOLUTION = 0.01
@@ -251,6 +253,8 @@ class Pool:
         self.ready: set[Lane] = set()
         self._rounds: defaultdict[str | None, Round] = defaultdict(Round)
         self.busy: set[Connection] = set()
+        # Whether the last flush found a single call. Otherwise the first of many calls would be sent alone.
+        self._is_sequential = True
         self._idle: dict[Address, list[Connection]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._due = math.inf
@@ -288,7 +292,7 @@ class Pool:
         future: asyncio.Future[Any] = asyncio.Future(loop=self.loop)
         name = future if request.lane is None else (request.address, request.lane)
         lane = self._lanes.get(name) or self._lanes.setdefault(name, Lane(name))
-        if not self.busy and not self.ready and not lane.queue:
+        if self._is_sequential and not self.busy and not self.ready and not lane.queue:
             # Saves an iteration of the loop for a program that makes one call at a time.
             self._start(lane, [(request, future)])
         else:
@@ -325,11 +329,12 @@ class Pool:
 
     def _flush(self) -> None:
         lanes, self.ready = self.ready, set()
+        self._is_sequential = not self.busy and sum([len(lane.queue) for lane in lanes]) <= 1
         for lane in lanes:
             queue = lane.queue
             while queue and lane.groups < self.core.cluster.connection_limit(queue[0][0].address):
-                count = group_size([request for request, _ in itertools.islice(queue, GROUP_REQUESTS)])
-                if group := [call for call in [queue.popleft() for _ in range(count)] if not call[1].done()]:
+                count = group_size(list(map(_request_of, itertools.islice(queue, GROUP_REQUESTS))))
+                if group := [call for _ in range(count) if not (call := queue.popleft())[1].done()]:
                     self._start(lane, group)
             self._drop_if_unused(lane)
 

@@ -72,11 +72,11 @@ class Ring:
             return PARTITIONS, None
         mark, partition_of = known
         # The current node serves a local read from its replica, and may be nearer than the owner.
-        may_stay = is_local_read and mark != CACHE
-        if may_stay and monotonic() < self.written_at + REPLICA_LAG and self._writes.get(name, key):
-            may_stay = False
-        if may_stay and self._cluster.current in self._complete:
-            return -1, None
+        if may_stay := is_local_read and mark != CACHE:
+            if monotonic() < self.written_at + REPLICA_LAG and self._writes.get(name, key):
+                may_stay = False
+            elif self._cluster.current in self._complete:
+                return -1, None
         # Looking up the revision of a recent write is cheaper than hashing.
         written = self._writes.get(name, key)
         partition, partitions = written[0] if written else partition_of(key.encode()), self.partitions
