@@ -26,7 +26,8 @@ extension KVMap {
     -> Value
   {
     if let value: Value = try await self[key] { return value }
-    return try await client.map(name + ".locks", of: String.self).lock(key).acquire().releasing {
+    let locks: KVMap<String> = client.map((name.isEmpty ? "default" : name) + ".locks")
+    return try await locks.lock(key).acquire().releasing {
       if let entry: KVEntry<Value> = try await get(key, read: .linearizable) { return entry.value }
       let value: Value = try await compute()
       do {
@@ -122,7 +123,12 @@ public struct KVLock: Sendable {
     // The time to live started at an unknown moment of the wait. A renewal gives it a known start.
     if sent.duration(to: .now) > ttl / 3 {
       sent = .now
-      guard try await Task(operation: { try await renew(revision) }).value else { return nil }
+      do {
+        guard try await renew(revision) else { return nil }
+      } catch {
+        Task { try? await remove(revision) }
+        throw error
+      }
     }
     return KVLease(self, revision, since: sent)
   }
