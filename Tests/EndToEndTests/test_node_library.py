@@ -90,13 +90,16 @@ def test_a_python_worker_gets_the_json_values_that_node_sends(lone, space):
     assert json.loads(done.stdout or "null") == [[value, value] for value in values], done.stderr
 
 
-def test_its_xxh3_agrees_with_the_reference():
+@pytest.mark.parametrize("flags", [[], ["--jitless"]], ids=["vectors", "portable"])
+def test_its_xxh3_agrees_with_the_reference(flags):
     generator = random.Random(1)
-    cases = [(data, seed) for length in [*range(320), 1023, 1024, 1025, 2048, 2049, 8192, 8193, 70_001]
+    cases = [(data, seed) for length in [*range(320), 1023, 1024, 1025, 2048, 2049, 16_384, 16_385, 70_001]
              for data, seed in [(generator.randbytes(length), generator.getrandbits(64)),
                                 (b"\xff" * length, 2**64 - 1), (bytes(length), 0)]]
-    done = run_node("-e", """
+    done = run_node(*flags, "-e", """
         const { xxh3, digest } = require("./dist/xxh3");
+        const hasVectors = require("./dist/accumulator").vectorAccumulator() !== undefined;
+        require("assert").equal(hasVectors, !process.execArgv.includes("--jitless"));
         for (const [hex, high, low] of JSON.parse(require("fs").readFileSync(0))) {
           const data = Buffer.from(hex, "hex");
           xxh3(new DataView(data.buffer), data.byteOffset, data.length, high | 0, low | 0);

@@ -3,7 +3,9 @@
 // BigInt would allocate in every step, so a 64-bit number is a pair of 32-bit integers, high half first. The helpers
 // leave their result in `hi` and `lo`.
 
-import { endianness } from "node:os";
+import {
+  Accumulator, INPUT, INPUT_SIZE, KEYS, PRIME32, SCRAMBLE_KEY, STRIPE, SUMS, vectorAccumulator,
+} from "./accumulator";
 
 /** The result of the last call of `xxh3`: its low half, then its high half. */
 export const digest = new Int32Array(2);
@@ -19,21 +21,15 @@ const SECRET = new DataView(
     ),
   ).buffer,
 );
-const INITIAL_LANES = Int32Array.of(
+const INITIAL_SUMS = Int32Array.of(
   0, 0xc2b2ae3d, 0x9e3779b1, 0x85ebca87, 0xc2b2ae3d, 0x27d4eb4f, 0x165667b1, 0x9e3779f9,
   0x85ebca77, 0xc2b2ae63, 0, 0x85ebca77, 0x27d4eb2f, 0x165667c5, 0, 0x9e3779b1,
 );
 const CARRY = 2 ** -32;
-const lanes = new Int32Array(16);
-const seededSecret = new DataView(new ArrayBuffer(192));
-/** The words of the seeded secret, and from `LAST_KEYS` on those for the last stripe, which are not aligned. */
-const keys = new Int32Array(64 + 3);
-const LAST_KEYS = 48;
-/** Long inputs are copied here in parts, because a constant array is much cheaper to read than a DataView. */
-const WINDOW = 8192;
-const words = new Int32Array(WINDOW / 4);
-const wordBytes = Buffer.from(words.buffer);
-const IS_BIG_ENDIAN = endianness() === "BE";
+const BLOCK = 16 * STRIPE;
+const accumulator = vectorAccumulator() ?? portableAccumulator();
+const memory = new DataView(accumulator.memory);
+const memoryBytes = new Uint8Array(accumulator.memory);
 let hi = 0;
 let lo = 0;
 
@@ -142,79 +138,64 @@ function hashUpTo240(data: DataView, at: number, length: number, seedHi: number,
   avalanche();
 }
 
-/**
- * Adds up to 16 stripes of 64 bytes to a pair of lanes. Each sum is kept twice: its low half exactly, and the whole
- * approximately as a double, from which `addToLane` recovers the high half.
- */
-function accumulatePair(start: number, stripes: number, firstKey: number, lane: number): void {
-  let firstLo = 0, firstHi = 0, first = 0;
-  let secondLo = 0, secondHi = 0, second = 0;
-  for (let stripe = 0; stripe < stripes; stripe++) {
-    // The masks change nothing, but let the compiler omit checks for overflow and bounds.
-    const at = (start + (stripe << 4)) & (WINDOW / 4 - 4), key = (firstKey + (stripe << 1)) & 63;
-    const x0 = words[at], x1 = words[at + 1], y0 = words[at + 2], y1 = words[at + 3];
-    const a = x0 ^ keys[key], b = x1 ^ keys[key + 1], c = y0 ^ keys[key + 2], d = y1 ^ keys[key + 3];
-    firstLo = (firstLo + Math.imul(a, b) + y0) | 0;
-    firstHi = (firstHi + y1) | 0;
-    first += (a >>> 0) * (b >>> 0) + (y0 >>> 0);
-    secondLo = (secondLo + Math.imul(c, d) + x0) | 0;
-    secondHi = (secondHi + x1) | 0;
-    second += (c >>> 0) * (d >>> 0) + (x0 >>> 0);
-  }
-  addToLane(lane, firstHi, firstLo, first);
-  addToLane(lane + 2, secondHi, secondLo, second);
+function store(at: number, high: number, low: number): void {
+  memory.setInt32(at, low, true);
+  memory.setInt32(at + 4, high, true);
 }
 
-function addToLane(lane: number, high: number, low: number, approximate: number): void {
-  const sumLo = (lanes[lane + 1] + low) | 0;
-  lanes[lane] += high + (((approximate + (lanes[lane + 1] >>> 0) - (sumLo >>> 0)) * CARRY + 0.5) | 0);
-  lanes[lane + 1] = sumLo;
-}
-
-function load(data: DataView, at: number, length: number): void {
-  wordBytes.set(new Uint8Array(data.buffer, data.byteOffset + at, length));
-  if (IS_BIG_ENDIAN) wordBytes.swap32();
-}
-
-/** Adds stripes from the byte `at` of the loaded part on. */
-function accumulate(at: number, stripes: number, firstKey: number): void {
-  for (let lane = 0; lane < 16; lane += 4) accumulatePair((at >> 2) + lane, stripes, firstKey + lane, lane);
-}
-
-function scramble(): void {
-  for (let i = 0; i < 16; i += 2) {
-    const high = lanes[i] ^ keys[33 + i];
-    multiply(high, lanes[i + 1] ^ (lanes[i] >>> 15) ^ keys[32 + i], 0, 0x9e3779b1 | 0);
-    lanes[i] = hi;
-    lanes[i + 1] = lo;
-  }
+function portableAccumulator(): Accumulator {
+  return {
+    memory: new ArrayBuffer(INPUT + INPUT_SIZE),
+    accumulate(at, end, key) {
+      for (; at < end; at += STRIPE, key += 8) {
+        for (let i = 0; i < STRIPE; i += 8) {
+          const keyedLo = word(memory, at + i) ^ word(memory, key + i);
+          multiply(0, keyedLo, 0, word(memory, at + i + 4) ^ word(memory, key + i + 4));
+          add(hi, lo, word(memory, at + (i ^ 8) + 4), word(memory, at + (i ^ 8)));
+          add(hi, lo, word(memory, SUMS + i + 4), word(memory, SUMS + i));
+          store(SUMS + i, hi, lo);
+        }
+      }
+    },
+    scramble() {
+      for (let i = 0; i < STRIPE; i += 8) {
+        const high = word(memory, SUMS + i + 4);
+        const low = word(memory, SUMS + i) ^ (high >>> 15);
+        multiply(high ^ word(memory, SCRAMBLE_KEY + i + 4), low ^ word(memory, SCRAMBLE_KEY + i), 0, PRIME32 | 0);
+        store(SUMS + i, hi, lo);
+      }
+    },
+  };
 }
 
 function hashLong(data: DataView, start: number, length: number, seedHi: number, seedLo: number): void {
   for (let at = 0; at < 192; at += 8) {
     if (at & 8) subtract(word(SECRET, at + 4), word(SECRET, at), seedHi, seedLo);
     else add(word(SECRET, at + 4), word(SECRET, at), seedHi, seedLo);
-    seededSecret.setInt32(at, (keys[at >> 2] = lo), true);
-    seededSecret.setInt32(at + 4, (keys[(at >> 2) + 1] = hi), true);
+    store(KEYS + at, hi, lo);
   }
-  for (let i = 0; i < 16; i++) keys[LAST_KEYS + i] = word(seededSecret, 121 + 4 * i);
-  lanes.set(INITIAL_LANES);
-  for (let at = 0; at < length; at += 1024) {
+  for (let i = 0; i < 16; i += 2) store(SUMS + 4 * i, INITIAL_SUMS[i], INITIAL_SUMS[i + 1]);
+  for (let at = 0; at < length; at += BLOCK) {
     const rest = length - at;
-    if (at % WINDOW === 0) load(data, start + at, Math.min(WINDOW, rest));
-    accumulate(at % WINDOW, Math.min(16, (rest - 1) >> 6), 0);
-    if (rest > 1024) scramble();
+    const block = INPUT + (at % INPUT_SIZE);
+    if (block === INPUT) {
+      memoryBytes.set(new Uint8Array(data.buffer, data.byteOffset + start + at, Math.min(INPUT_SIZE, rest)), INPUT);
+    }
+    accumulator.accumulate(block, block + Math.min(BLOCK, (rest - 1) & -STRIPE), KEYS);
+    if (rest > BLOCK) accumulator.scramble();
   }
-  load(data, start + length - 64, 64);
-  accumulate(0, 1, LAST_KEYS);
+  // The last stripe ends with the input, and may overlap the one before it.
+  for (let i = 0; i < STRIPE; i += 4) memory.setInt32(INPUT + i, word(data, start + length - STRIPE + i), true);
+  accumulator.accumulate(INPUT, INPUT + STRIPE, KEYS + 121);
   multiply(0, length, 0x9e3779b1 | 0, 0x85ebca87 | 0);
-  for (let i = 0, key = 11; i < 16; i += 4, key += 16) {
-    const aHi = lanes[i] ^ word(seededSecret, key + 4);
-    const aLo = lanes[i + 1] ^ word(seededSecret, key);
-    const bHi = lanes[i + 2] ^ word(seededSecret, key + 12);
-    addFolded(hi, lo, aHi, aLo, bHi, lanes[i + 3] ^ word(seededSecret, key + 8));
+  for (let at = 0; at < STRIPE; at += 16) {
+    addFolded(hi, lo, keyedSum(at + 4), keyedSum(at), keyedSum(at + 12), keyedSum(at + 8));
   }
   avalanche();
+}
+
+function keyedSum(at: number): number {
+  return word(memory, SUMS + at) ^ word(memory, KEYS + 11 + at);
 }
 
 /** Hashes `length` bytes from `at` into `digest`. */
