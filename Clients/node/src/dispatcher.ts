@@ -168,7 +168,7 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
     if (this.queue.length === 0) this.queue = operations.slice();
     else for (const operation of operations) this.queue.push(operation);
     if (remaining >= FULL_FRAME && this.calls.foreground === 1 && !this.pacer.isScheduled) this.flush();
-    else this.pacer.schedule();
+    else this.pacer.noteQueued();
   }
 
   // Results

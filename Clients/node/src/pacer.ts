@@ -1,6 +1,6 @@
 // Decides when queued operations are sent. A write to a socket costs as much CPU time as a dozen operations.
 
-import { setImmediate, setTimeout } from "./timers";
+import { afterPromiseJobs, setImmediate, setTimeout } from "./timers";
 
 /** With fewer operations in flight, nothing is delayed. */
 const MIN_IN_FLIGHT = 8;
@@ -30,20 +30,32 @@ export class Pacer {
 
   constructor(private readonly client: Paced) {}
 
+  /** Sends the operations at the end of this turn, unless they have to wait. Call it again after each reply. */
   schedule(): void {
     if (this.isScheduled) return;
-    this.isScheduled = true;
-    setImmediate(this.onTurn);
-  }
-
-  private readonly onTurn = (): void => {
-    this.isScheduled = false;
     const { inFlight, queued } = this.client;
     this.slow = Math.min(this.slow, inFlight);
     const wasDelaying = this.isDelaying;
     this.isDelaying = inFlight - this.slow >= MIN_IN_FLIGHT && queued > 0 && queued < MAX_QUEUED;
-    if (!this.isDelaying) this.client.flush();
-    else if (!wasDelaying) this.timer = this.timer?.refresh() ?? setTimeout(this.onTimer, MAX_DELAY).unref();
+    this.isScheduled = !this.isDelaying;
+    if (this.isDelaying) {
+      if (!wasDelaying) this.timer = this.timer?.refresh() ?? setTimeout(this.onTimer, MAX_DELAY).unref();
+    } else if (wasDelaying && inFlight === 0) {
+      // The group is complete as soon as the callers have seen these last replies.
+      afterPromiseJobs(this.onTurn);
+    } else {
+      setImmediate(this.onTurn);
+    }
+  }
+
+  /** Like `schedule`, but cheaper if only the number of new operations has changed. */
+  noteQueued(): void {
+    if (!this.isDelaying || this.client.queued >= MAX_QUEUED) this.schedule();
+  }
+
+  private readonly onTurn = (): void => {
+    this.isScheduled = false;
+    this.client.flush();
   };
 
   private readonly onTimer = (): void => {

@@ -4,3 +4,10 @@
 import * as timers from "node:timers";
 
 export const { clearTimeout, setImmediate, setTimeout } = timers;
+const { nextTick } = process;
+const resolved = Promise.resolve();
+
+/** Calls `action` once all promise jobs have run, including those that they cause. */
+export function afterPromiseJobs(action: () => void): void {
+  void resolved.then(() => nextTick(action));
+}

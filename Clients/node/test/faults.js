@@ -178,3 +178,31 @@ test("calls work while a test of the application has replaced the timers", async
     console.log(await (await kvd.connect({ nodes })).map().get("missing"));`);
   assert.equal(stdout, "undefined\n", stderr);
 });
+
+test("new operations wait for those in flight, but not for slow ones", async () => {
+  const { Pacer } = require("../dist/pacer");
+  const sent = [];
+  const paced = { inFlight: 20, queued: 0, flush: () => sent.push(paced.queued) && (paced.queued = 0) };
+  const pacer = new Pacer(paced);
+  const submit = (count) => {
+    paced.queued += count;
+    pacer.noteQueued();
+  };
+  const setInFlight = (count) => (paced.inFlight = count);
+  submit(10);
+  assert.ok(pacer.isDelaying);
+  // The callers of the last replies join the group, even after several promise jobs.
+  setInFlight(0);
+  pacer.schedule();
+  for (let job = 0; job < 20; job++) await Promise.resolve().then(() => submit(1));
+  await until(() => sent.length === 1);
+  setInFlight(30);
+  submit(1);
+  submit(63);
+  assert.ok(!pacer.isDelaying);
+  await until(() => sent.length === 2);
+  submit(1);
+  await until(() => sent.length === 3);
+  submit(1);
+  assert.deepEqual([sent, pacer.isDelaying], [[30, 64, 1], false]);
+});
