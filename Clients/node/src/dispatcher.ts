@@ -99,14 +99,22 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
 
   /** Executes an operation. Errors of `make` reject the promise. */
   call<T>(make: () => Operation, decode: Decoder<T>, options?: DispatchOptions): Promise<T> {
-    return new Promise((resolve, reject) => this.submit([make()], decode, resolve, reject, options, undefined));
+    try {
+      return this.submit([make()], decode, options, undefined);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /** Executes operations independently of each other. */
   callAll<T>(operations: Operation[], decode: Decoder<T>, options?: DispatchOptions): Promise<Results<T>> {
     const results = { values: new Array<T>(operations.length), errors: undefined };
     if (operations.length === 0) return Promise.resolve(results);
-    return new Promise((resolve, reject) => this.submit(operations, decode, resolve, reject, options, results));
+    try {
+      return this.submit(operations, decode, options, results);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /** Ends long polls, waits for the other calls, and disconnects. */
@@ -136,11 +144,9 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
   private submit(
     operations: Operation[],
     decode: Decoder<unknown>,
-    resolve: Call["resolve"],
-    reject: Call["reject"],
     given: DispatchOptions | undefined,
     results: Call["results"],
-  ): void {
+  ): Promise<any> {
     const options = given ?? NO_OPTIONS;
     if (typeof options !== "object") throw new TypeError(`The options must be an object, not a ${typeof options}.`);
     const timeout = options.timeout === undefined ? this.timeout : checkTimeout(options.timeout);
@@ -151,6 +157,11 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
     const start = performance.now();
     const deadline = start + timeout + (first.code === Code.send ? SEND_GRACE : 0);
     const remaining = operations.length;
+    let resolve!: Call["resolve"], reject!: Call["reject"];
+    const promise = new Promise((onResult, onError) => {
+      resolve = onResult;
+      reject = onError;
+    });
     const call: Call = {
       operations, decode, resolve, reject, options, signal, start, deadline, results, remaining, reason: undefined,
       previous: undefined, next: undefined,
@@ -169,6 +180,7 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
     else for (const operation of operations) this.queue.push(operation);
     if (remaining >= FULL_FRAME && this.calls.foreground === 1 && !this.pacer.isScheduled) this.flush();
     else this.pacer.noteQueued();
+    return promise;
   }
 
   // Results
