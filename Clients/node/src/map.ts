@@ -7,6 +7,7 @@ import { deleteKeys } from "./deletion";
 import type { Dispatcher } from "./dispatcher";
 import { PartialError, withCallerStack } from "./errors";
 import { CheckedWrite, HandleOptions, Handler, serveChecks, serveRequests } from "./handlers";
+import { JSONWriter } from "./json";
 import { countKeys, Item, listItems, listRecords, ListOptions, RangeOptions } from "./listing";
 import { acquire, Lock, LockOptions, readHolder, withLock } from "./lock";
 import {
@@ -76,6 +77,7 @@ const ignore = (reply: Reply): void => void found(reply);
 export class KVMap<T, Input = never> {
   /** @internal The name in frames. */
   readonly id: string;
+  private readonly jsonWriter = new JSONWriter();
 
   /** @internal */
   constructor(/** @internal */ readonly dispatcher: Dispatcher, readonly name: string, readonly codec: Codec<T>) {
@@ -343,6 +345,7 @@ export class KVMap<T, Input = never> {
 
   private plainPut(key: string, value: T | Input): Operation {
     const operation = this.operation(Code.put, key);
+    if (this.codec === json) return operation.withJSON(this.jsonWriter, value);
     const isBytes = (this.codec as Codec<unknown>) === bytes && value instanceof Uint8Array;
     return isBytes ? operation.withCopy(value) : operation.withValue(this.codec, value as T);
   }

@@ -2,8 +2,9 @@
 
 import { types } from "node:util";
 import type { Call } from "./calls";
-import type { Codec } from "./codecs";
+import { Codec, json } from "./codecs";
 import { Protection, Session } from "./idempotency";
+import { jsonWords, JSONWriter } from "./json";
 import type { IncrementOptions, ReadOptions } from "./options";
 import { Slab } from "./slab";
 import { EMPTY, Writer } from "./writer";
@@ -65,7 +66,7 @@ export interface Conditions {
 /** One operation, with the state of its attempts. */
 export class Operation {
   value: string | Uint8Array | undefined = undefined;
-  /** Holds the value, if that is a copy from `withCopy`. */
+  /** Holds the value, if that is a copy from `withCopy` or `withJSON`. */
   slab: Slab | undefined = undefined;
   /** As in a record: empty, a code, or 255 and a text. */
   contentType: Uint8Array = EMPTY;
@@ -160,6 +161,15 @@ export class Operation {
   withCopy(value: Uint8Array): this {
     this.slab = Slab.withSpace(value.length);
     return this.withBytes(this.slab?.copy(value) ?? Buffer.from(value));
+  }
+
+  /** Like `withCopy`, for a value of the codec `json`. */
+  withJSON(writer: JSONWriter, value: unknown): this {
+    const length = writer.write(value);
+    if (length === 0) return this.withValue(json, value);
+    this.slab = Slab.withSpace(length)!;
+    this.contentType = JSON_TYPE;
+    return this.withBytes(this.slab.copyStart(jsonWords, length));
   }
 
   withBytes(value: Uint8Array): this {

@@ -12,6 +12,7 @@ export class Slab {
   private static readonly idle: Slab[] = [];
   private static current = new Slab();
   private readonly memory = Buffer.allocUnsafeSlow(SIZE).buffer;
+  private readonly words = new Int32Array(this.memory);
   private used = 0;
   private values = 0;
 
@@ -23,11 +24,16 @@ export class Slab {
   }
 
   copy(value: Uint8Array): Uint8Array {
-    const copy = new Uint8Array(this.memory, this.used, value.length);
+    const copy = this.allocate(value.length);
     copy.set(value);
-    this.used += (value.length + 7) & ~7;
-    this.values++;
     return copy;
+  }
+
+  /** Copies the first `length` bytes. For a short value, a loop costs less than a view of them. */
+  copyStart(source: Int32Array, length: number): Uint8Array {
+    const { words } = this;
+    for (let from = 0, to = this.used >> 2; from << 2 < length; ) words[to++] = source[from++];
+    return this.allocate(length);
   }
 
   /** Reports that one copy will never be read again. */
@@ -35,5 +41,12 @@ export class Slab {
     if (--this.values > 0) return;
     this.used = 0;
     if (this !== Slab.current && Slab.idle.length < MAX_IDLE) Slab.idle.push(this);
+  }
+
+  private allocate(length: number): Uint8Array {
+    const bytes = new Uint8Array(this.memory, this.used, length);
+    this.used += (length + 7) & ~7;
+    this.values++;
+    return bytes;
   }
 }

@@ -91,3 +91,33 @@ test("the client places keys as the nodes do, in every mode", async (t) => {
     assert.deepEqual(keys.map((key) => placement.ofKey(map.name, key)), partitions);
   }
 });
+
+test("set stores the same bytes as the codec json, whatever the value", async (t) => {
+  const kv = await client(t);
+  const name = unique();
+  const units = Array.from({ length: 0x90 }, (_, unit) => String.fromCharCode(unit));
+  const values = [
+    null, true, false, 0, -0, -1.5, 1e-7, 0.1 + 0.2, 2 ** 53 - 1, 2 ** 53, -1e21, NaN, Infinity, BigInt(2) ** BigInt(60),
+    "", units, "\u07ff\u0800\ud7ff\ue000\uffff\u2028", "😀", "\ud800", "\udfff", "x".repeat(201), "\0".repeat(200),
+    [], {}, [[], {}, [null]], [undefined], new Array(2), [() => 1], new Date(0), new Date(NaN), new Map([[1, 2]]),
+    { a: undefined, b: 1, c: undefined, 2: 2, 'é"': { d: Symbol("d") } }, { a: undefined, 'é"': 1, 2: 2 },
+    { toJSON: (key) => `key ${key}` }, { toJSON: 1 }, { constructor: 1 }, Object(1), Object("a"), Buffer.from("a"),
+    Object.create({ inherited: 1 }), Object.create(null), JSON.parse('{"__proto__":1}'), new URL("http://localhost"),
+    ...Array.from({ length: 12 }, (_, length) => [...new Array(5).fill("x".repeat(197)), "é".repeat(length + 3)]),
+  ].flatMap((value) => [value, { value }]);
+  // A map that has left a value to the codec does so with the next ones, too.
+  await times(values.length, (index) => kv.map(name).set(`${index}`, values[index]));
+  const stored = await kv.map(name, kvd.text).getMany(Object.keys(values));
+  assert.deepEqual(stored, values.map(kvd.json.encode));
+});
+
+test("a JSON value may have a getter that writes, but no cycle", async (t) => {
+  const map = await newMap(t);
+  let inner;
+  await map.set("outer", { a: "first", get b() { return Boolean((inner = map.set("inner", ["second"]))); } });
+  await inner;
+  assert.deepEqual(await map.getMany(["outer", "inner"]), [{ a: "first", b: true }, ["second"]]);
+  const cycle = [];
+  cycle.push({ cycle });
+  await assert.rejects(map.set("k", cycle), /circular/);
+});
