@@ -1,6 +1,8 @@
+import { Buffer } from "node:buffer";
 import { randomUUID } from "node:crypto";
 import { DecodeError } from "./errors";
 import { checkText } from "./operation";
+import type { Reply } from "./reply";
 
 /** Converts values to what is stored, and back. */
 export interface Codec<T> {
@@ -47,15 +49,21 @@ export const json: Codec<any> = {
 const LARGE_INTEGER = /(?:^|[\s,:[])-?\d{16}/;
 const INTEGER = /^-?\d+$/;
 
-function isDigit(source: string, index: number): boolean {
-  return (source.charCodeAt(index) - 48) >>> 0 < 10;
+function isDigit(unit: number): boolean {
+  return (unit - 48) >>> 0 < 10;
 }
 
 /** Any 16 digits in a row include two that are 8 apart at multiples of 8, which is much cheaper to look for. */
 function mayHaveLargeInteger(source: string): boolean {
   for (let index = 8; index < source.length; index += 8) {
-    if (isDigit(source, index) && isDigit(source, index - 8)) return LARGE_INTEGER.test(source);
+    if (isDigit(source.charCodeAt(index)) && isDigit(source.charCodeAt(index - 8))) return LARGE_INTEGER.test(source);
   }
+  return false;
+}
+
+/** The same filter for bytes, which are cheaper to read than the slice of a string. */
+function mayHaveManyDigits({ buffer, start, end }: Reply): boolean {
+  for (let at = start + 8; at < end; at += 8) if (isDigit(buffer[at]) && isDigit(buffer[at - 8])) return true;
   return false;
 }
 
@@ -111,10 +119,13 @@ function copyOf(buffer: Buffer, start: number, end: number): Buffer {
   return copy;
 }
 
-/** @internal Decodes a value of the codec `text` or `json`. */
-export function decodeText<T>(codec: Codec<T>, key: string, source: string): T {
+/** @internal Decodes a value of the codec `text` or `json`, sharing work with its neighbours in the frame. */
+export function decodeText<T>(codec: Codec<T>, key: string, reply: Reply): T {
+  const source = reply.shortASCII(codec !== json);
+  if (source === undefined) return decode(codec, key, reply.buffer, reply.start, reply.end);
+  if (codec !== json) return source as T;
   try {
-    return (codec === json ? parse(source) : source) as T;
+    return mayHaveManyDigits(reply) ? (parse(source) as T) : JSON.parse(source);
   } catch (error) {
     throw new DecodeError(key, error);
   }

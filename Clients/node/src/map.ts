@@ -71,6 +71,7 @@ const SHARED_OPTIONS = INCREMENT_OPTIONS.filter((name) => name !== "at");
 
 const revisionOf = (reply: Reply): Revision => found(reply).revision;
 const existed = (reply: Reply): boolean => reply.status !== 404;
+const toSharedCopy = (reply: Reply): Buffer | undefined => (reply.status === 404 ? undefined : reply.sharedCopy());
 const ignore = (reply: Reply): void => void found(reply);
 
 /** A namespace of keys whose values have the type `T`. Writes also accept `Input`. */
@@ -131,8 +132,7 @@ export class KVMap<T, Input = never> {
   async getMany(keys: Iterable<string>, options?: ReadOptions): Promise<(T | undefined)[]> {
     checkOptions(options, GET_OPTIONS, SHARED_OPTIONS);
     const operations = listOf(keys).map((key) => this.read(key, options));
-    const decoder = (this.codec as Codec<unknown>) === text || this.codec === json ? this.fromText : this.toValue;
-    const { values, errors } = await this.dispatcher.callAll(operations, decoder, options);
+    const { values, errors } = await this.dispatcher.callAll(operations, this.bulkDecoder, options);
     if (errors) throw withCallerStack(errors.values().next().value);
     return values;
   }
@@ -373,16 +373,21 @@ export class KVMap<T, Input = never> {
     return this.dispatcher.call(() => this.write(make(), options), revisionOf, options);
   }
 
+  /** The built-in codecs share work among the values of a frame. */
+  private get bulkDecoder(): Decoder<T | undefined> {
+    const codec: Codec<unknown> = this.codec;
+    if (codec === bytes) return toSharedCopy as Decoder<T | undefined>;
+    return codec === text || codec === json ? this.fromText : this.toValue;
+  }
+
   private readonly toValue: Decoder<T | undefined> = (reply, { key }) =>
     reply.status === 404 ? undefined : decode(this.codec, key, reply.buffer, reply.start, reply.end);
 
   private readonly toPrevious: Decoder<T | undefined> = (reply, operation) =>
     reply.isRecord ? this.toValue(reply, operation) : undefined;
 
-  private readonly fromText: Decoder<T | undefined> = (reply, operation) => {
-    const source = reply.status === 404 ? undefined : reply.shortASCII();
-    return source === undefined ? this.toValue(reply, operation) : decodeText(this.codec, operation.key, source);
-  };
+  private readonly fromText: Decoder<T | undefined> = (reply, { key }) =>
+    reply.status === 404 ? undefined : decodeText(this.codec, key, reply);
 }
 
 function listOf(keys: Iterable<string>): readonly string[] {

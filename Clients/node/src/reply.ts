@@ -1,5 +1,7 @@
 // The decoding of results and records.
 
+// The global `Buffer` is a getter, which would be called for each value.
+import { Buffer } from "node:buffer";
 import type { Position } from "./operation";
 import type { Revision } from "./options";
 import { partitionAt } from "./partitions";
@@ -9,6 +11,10 @@ import { EMPTY, padded, viewOf } from "./writer";
 const MAX_SHARED = 256;
 /** A slice keeps its parent string alive, so the parent is at most this many times as long as its first value. */
 const SHARING = 12;
+/** The length of a parent that nobody keeps. */
+const MAX_DECODED = 8 << 10;
+/** Binary values of one frame share memory of up to this size. */
+const MAX_ARENA = 64 << 10;
 
 /** The result of an operation. The object and its buffer are reused, so it is only valid during the callback. */
 export class Reply implements Position {
@@ -33,6 +39,12 @@ export class Reply implements Position {
   /** A part of the frame as Latin-1, and where it starts. */
   private decoded = "";
   private decodedStart = 0;
+  /** The memory of `buffer`, which is slow to look up. */
+  private memory: ArrayBufferLike | undefined = undefined;
+  /** The memory of `sharedCopy`, and its free range. */
+  private arena = EMPTY.buffer;
+  private arenaStart = 0;
+  private arenaEnd = 0;
 
   beginFrame(buffer: Buffer, view: DataView, end: number): void {
     this.buffer = buffer;
@@ -40,6 +52,8 @@ export class Reply implements Position {
     this.frameEnd = end;
     this.decoded = "";
     this.decodedStart = 0;
+    this.memory = undefined;
+    this.arenaStart = this.arenaEnd = 0;
   }
 
   /** Reads the result at `at`, and returns the offset of the next one. */
@@ -76,8 +90,11 @@ export class Reply implements Position {
     return this.buffer.toString("utf8", this.start, this.end);
   }
 
-  /** The value, if it is short and ASCII. Neighbours share a call of the native decoder, which is most of the cost. */
-  shortASCII(): string | undefined {
+  /**
+   * The value, if it is short and ASCII. Neighbours share a call of the native decoder, which is most of the cost.
+   * More of them share it if the caller does not keep the string.
+   */
+  shortASCII(isKept: boolean): string | undefined {
     const { view, start, end } = this;
     const length = end - start;
     if (length < 4 || length > MAX_SHARED) return undefined;
@@ -85,10 +102,27 @@ export class Reply implements Position {
     for (let at = start; at < end - 4; at += 4) bits |= view.getInt32(at, true);
     if (bits & 0x80808080) return undefined;
     if (end > this.decodedStart + this.decoded.length) {
-      this.decoded = this.buffer.toString("latin1", start, Math.min(this.frameEnd, start + SHARING * length));
+      const limit = start + (isKept ? SHARING * length : MAX_DECODED);
+      this.decoded = this.buffer.toString("latin1", start, Math.min(this.frameEnd, limit));
       this.decodedStart = start;
     }
     return this.decoded.slice(start - this.decodedStart, end - this.decodedStart);
+  }
+
+  /** A copy that shares an allocation with its neighbours. Like those from Node's pool, it is aligned to 8 bytes. */
+  sharedCopy(): Buffer {
+    const { view, start, end } = this;
+    const length = end - start;
+    if (this.arenaStart + length >= this.arenaEnd) {
+      const arena = Buffer.allocUnsafe(Math.max(length, Math.min(MAX_ARENA, this.frameEnd - start)));
+      this.arena = arena.buffer;
+      this.arenaStart = arena.byteOffset;
+      this.arenaEnd = arena.byteOffset + arena.length;
+    }
+    const copy = Buffer.from(this.arena, this.arenaStart, length);
+    copy.set(new Uint8Array((this.memory ??= view.buffer), view.byteOffset + start, length));
+    this.arenaStart += padded(length);
+    return copy;
   }
 
   copy(): Buffer {

@@ -121,3 +121,21 @@ test("a JSON value may have a getter that writes, but no cycle", async (t) => {
   cycle.push({ cycle });
   await assert.rejects(map.set("k", cycle), /circular/);
 });
+
+test("getMany finds a large integer at any offset of a value", async (t) => {
+  const map = await newMap(t);
+  const values = Array.from({ length: 32 }, (_, length) => ["x".repeat(length), BigInt("9007199254740993")]);
+  await map.setMany(Object.entries(values));
+  assert.deepEqual(await map.getMany(Object.keys(values)), values);
+});
+
+test("binary values from getMany are aligned, and outlive later reads", async (t) => {
+  const map = await newMap(t, kvd.bytes);
+  const lengths = [0, 1, 7, 8, 9, 0, 70000, ...new Array(150).fill(1001), 0];
+  const values = lengths.map((length, index) => Buffer.alloc(length, index + 1));
+  await map.setMany(Object.entries(values));
+  const first = await map.getMany([...Object.keys(values), "missing"]);
+  for (const value of await map.getMany(Object.keys(values).reverse())) value.fill(0);
+  assert.deepEqual(first, [...values, undefined]);
+  assert.ok(first.every((value) => !value || value.byteOffset % 8 === 0));
+});
