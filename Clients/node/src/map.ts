@@ -373,15 +373,18 @@ export class KVMap<T, Input = never> {
     return this.dispatcher.call(() => this.write(make(), options), revisionOf, options);
   }
 
-  /** The built-in codecs share work among the values of a frame. */
+  /** Bytes and texts share memory with their neighbours, which saves work but can keep those alive. */
   private get bulkDecoder(): Decoder<T | undefined> {
     const codec: Codec<unknown> = this.codec;
     if (codec === bytes) return toSharedCopy as Decoder<T | undefined>;
-    return codec === text || codec === json ? this.fromText : this.toValue;
+    return codec === text ? this.fromText : this.toValue;
   }
 
-  private readonly toValue: Decoder<T | undefined> = (reply, { key }) =>
-    reply.status === 404 ? undefined : decode(this.codec, key, reply.buffer, reply.start, reply.end);
+  private readonly toValue: Decoder<T | undefined> = (reply, { key }) => {
+    if (reply.status === 404) return undefined;
+    if (this.codec === json) return decodeText(this.codec, key, reply);
+    return decode(this.codec, key, reply.buffer, reply.start, reply.end);
+  };
 
   private readonly toPrevious: Decoder<T | undefined> = (reply, operation) =>
     reply.isRecord ? this.toValue(reply, operation) : undefined;
