@@ -7,6 +7,7 @@ import { deleteKeys } from "./deletion";
 import type { Dispatcher } from "./dispatcher";
 import { PartialError, withCallerStack } from "./errors";
 import { CheckedWrite, HandleOptions, Handler, serveChecks, serveRequests } from "./handlers";
+import { JSONWriter } from "./json";
 import { countKeys, Item, listItems, listRecords, ListOptions, RangeOptions } from "./listing";
 import { acquire, Lock, LockOptions, readHolder, withLock } from "./lock";
 import {
@@ -70,12 +71,14 @@ const SHARED_OPTIONS = INCREMENT_OPTIONS.filter((name) => name !== "at");
 
 const revisionOf = (reply: Reply): Revision => found(reply).revision;
 const existed = (reply: Reply): boolean => reply.status !== 404;
+const toSharedCopy = (reply: Reply): Buffer | undefined => (reply.status === 404 ? undefined : reply.sharedCopy());
 const ignore = (reply: Reply): void => void found(reply);
 
 /** A namespace of keys whose values have the type `T`. Writes also accept `Input`. */
 export class KVMap<T, Input = never> {
   /** @internal The name in frames. */
   readonly id: string;
+  private readonly jsonWriter = new JSONWriter();
 
   /** @internal */
   constructor(/** @internal */ readonly dispatcher: Dispatcher, readonly name: string, readonly codec: Codec<T>) {
@@ -129,8 +132,7 @@ export class KVMap<T, Input = never> {
   async getMany(keys: Iterable<string>, options?: ReadOptions): Promise<(T | undefined)[]> {
     checkOptions(options, GET_OPTIONS, SHARED_OPTIONS);
     const operations = listOf(keys).map((key) => this.read(key, options));
-    const decoder = (this.codec as Codec<unknown>) === text || this.codec === json ? this.fromText : this.toValue;
-    const { values, errors } = await this.dispatcher.callAll(operations, decoder, options);
+    const { values, errors } = await this.dispatcher.callAll(operations, this.bulkDecoder, options);
     if (errors) throw withCallerStack(errors.values().next().value);
     return values;
   }
@@ -343,6 +345,7 @@ export class KVMap<T, Input = never> {
 
   private plainPut(key: string, value: T | Input): Operation {
     const operation = this.operation(Code.put, key);
+    if (this.codec === json) return operation.withJSON(this.jsonWriter, value);
     const isBytes = (this.codec as Codec<unknown>) === bytes && value instanceof Uint8Array;
     return isBytes ? operation.withCopy(value) : operation.withValue(this.codec, value as T);
   }
@@ -370,16 +373,24 @@ export class KVMap<T, Input = never> {
     return this.dispatcher.call(() => this.write(make(), options), revisionOf, options);
   }
 
-  private readonly toValue: Decoder<T | undefined> = (reply, { key }) =>
-    reply.status === 404 ? undefined : decode(this.codec, key, reply.buffer, reply.start, reply.end);
+  /** Bytes and texts share memory with their neighbours, which saves work but can keep those alive. */
+  private get bulkDecoder(): Decoder<T | undefined> {
+    const codec: Codec<unknown> = this.codec;
+    if (codec === bytes) return toSharedCopy as Decoder<T | undefined>;
+    return codec === text ? this.fromText : this.toValue;
+  }
+
+  private readonly toValue: Decoder<T | undefined> = (reply, { key }) => {
+    if (reply.status === 404) return undefined;
+    if (this.codec === json) return decodeText(this.codec, key, reply);
+    return decode(this.codec, key, reply.buffer, reply.start, reply.end);
+  };
 
   private readonly toPrevious: Decoder<T | undefined> = (reply, operation) =>
     reply.isRecord ? this.toValue(reply, operation) : undefined;
 
-  private readonly fromText: Decoder<T | undefined> = (reply, operation) => {
-    const source = reply.status === 404 ? undefined : reply.shortASCII();
-    return source === undefined ? this.toValue(reply, operation) : decodeText(this.codec, operation.key, source);
-  };
+  private readonly fromText: Decoder<T | undefined> = (reply, { key }) =>
+    reply.status === 404 ? undefined : decodeText(this.codec, key, reply);
 }
 
 function listOf(keys: Iterable<string>): readonly string[] {
