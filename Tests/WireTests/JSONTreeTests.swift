@@ -94,6 +94,17 @@ import Testing
     #expect(refusal { _ = try patch(tooDeep, open + "[]" + close) } == JSONEditError(.limit(.depth), operation: 300))
   }
 
+  @Test("change paths of 131,072 segments in a document above 8 KiB, and any number in a smaller one")
+  func segments() throws {
+    let nested: String = String(repeating: "[", count: 128) + "0" + String(repeating: "]", count: 128)
+    let large: String = nested + String(repeating: " ", count: 8 << 10)
+    let change: String = operation("replace", String(repeating: "/0", count: 128), value: "0")
+    #expect(try patch(array(Array(repeating: change, count: 1024)), large) == large)
+    let tooMany: String = array(Array(repeating: change, count: 1025))
+    #expect(refusal { _ = try patch(tooMany, large) } == JSONEditError(.limit(.segments), operation: 1024))
+    #expect(try patch(tooMany, nested) == nested)
+  }
+
   @Test("know that a value is shallower after its deepest part is removed")
   func depth() throws {
     var limits: JSONLimits = JSONLimits()

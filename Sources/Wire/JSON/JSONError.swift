@@ -84,7 +84,7 @@ package struct JSONEditError: Error, Equatable, Sendable {
 
   /// The bounds of `JSONLimits`.
   package enum Limit: UInt8, Sendable {
-    case depth, result, operations
+    case depth, result, operations, segments
   }
 
   /// One English sentence that says what to do or what was found, without the operation's index.
@@ -138,6 +138,7 @@ extension JSONEditError.Limit {
     case .depth: "The edited document would be nested too deeply."
     case .result: "The edited document would be too large."
     case .operations: "There are too many operations in the JSON Patch."
+    case .segments: "The paths that the JSON Patch changes have more than 131,072 segments in all. Split the patch."
     }
   }
 }
@@ -150,6 +151,11 @@ package struct JSONLimits: Equatable, Sendable {
   package var result = 1 << 20
   /// Operations of one JSON Patch.
   package var operations = 10_000
+  /// Segments of all paths that one JSON Patch changes in a document above `smallDocument` bytes. Each may copy part of
+  /// the tree, and a patch must end well before other nodes miss a heartbeat. Version 0.4.0 accepted at most 1,024
+  /// changes in such a document, of 128 segments each.
+  static var segments: Int { 131_072 }
+  static var smallDocument: Int { 8 << 10 }
 
   package init() {}
 

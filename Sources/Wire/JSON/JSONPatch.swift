@@ -189,10 +189,11 @@ package struct JSONPatch {
       try Self.splice(operations[0], pointers, document, limits, into: &text)
       return text
     }
-    text = try applyInTree(from: &index, pointers, to: document, limits)
+    var segments: Int = 0
+    text = try applyInTree(from: &index, &segments, pointers, to: document, limits)
     while index < operations.count {
       text = try text.withUnsafeBufferPointer { (text) throws(JSONEditError) in
-        try applyInTree(from: &index, pointers, to: UnsafeRawBufferPointer(text), limits)
+        try applyInTree(from: &index, &segments, pointers, to: UnsafeRawBufferPointer(text), limits)
       }
     }
     return text
@@ -200,12 +201,12 @@ package struct JSONPatch {
 
   /// Applies operations until none is left or the tree needs compaction, and returns the text.
   private func applyInTree(
-    from index: inout Int, _ pointers: UnsafeBufferPointer<UInt8>, to document: UnsafeRawBufferPointer,
-    _ limits: JSONLimits
+    from index: inout Int, _ segments: inout Int, _ pointers: UnsafeBufferPointer<UInt8>,
+    to document: UnsafeRawBufferPointer, _ limits: JSONLimits
   ) throws(JSONEditError) -> [UInt8] {
     var tree: JSONTree = try JSONTree(validating: document, patchSize: size, limits)
     while index < operations.count, !tree.needsCompaction {
-      try Self.apply(operations[index], pointers, to: &tree)
+      try Self.apply(operations[index], pointers, to: &tree, &segments)
       index += 1
     }
     var text: [UInt8] = []
@@ -213,11 +214,16 @@ package struct JSONPatch {
     return text
   }
 
+  /// - Parameter segments: counts towards `JSONLimits.segments`.
   private static func apply(
-    _ operation: Operation, _ pointers: UnsafeBufferPointer<UInt8>, to tree: inout JSONTree
+    _ operation: Operation, _ pointers: UnsafeBufferPointer<UInt8>, to tree: inout JSONTree, _ segments: inout Int
   ) throws(JSONEditError) {
     let path: JSONPointer = try pointer(pointers, operation.path)
     let from: JSONPointer = try pointer(pointers, operation.from)
+    if tree.size > JSONLimits.smallDocument, operation.kind != .test, operation.kind != .move || !(from == path) {
+      segments += path.tokenCount + (operation.kind == .move ? from.tokenCount : 0)
+      guard segments <= JSONLimits.segments else { throw JSONEditError(.limit(.segments)) }
+    }
     switch operation.kind {
     case .add, .replace: try tree.put(tree.load(operation.value!), at: path, replacing: operation.kind == .replace)
     case .test: try tree.test(path, equals: operation.value!)

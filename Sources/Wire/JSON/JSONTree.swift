@@ -52,7 +52,7 @@ struct JSONTree: ~Copyable {
     entries.append(Entry(leadingSpace: Span(count: root.text.start), trailingSpace: rest, value: value))
   }
 
-  private var size: Int {
+  var size: Int {
     Int(entries[0].leadingSpace.count + entries[0].value.text.count + entries[0].trailingSpace.count)
   }
 
