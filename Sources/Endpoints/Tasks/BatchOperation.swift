@@ -67,8 +67,11 @@ struct BatchOperation {
     }
     guard has(.op) else { throw .badBatchOperation }
     guard has(.key) else { throw Problem(.invalid, "An operation needs a key.") }
-    guard kind != .put || has(.value) else { throw Problem(.invalid, "A put needs a value.") }
+    guard !isPut || has(.value) else { throw Problem(.invalid, "A put needs a value.") }
   }
+
+  /// Comparing an enum of another module is not inlined, but matching it is.
+  @inline(__always) private var isPut: Bool { if case .put = kind { true } else { false } }
 
   private var bounds: FrameBounds {
     get { options.bounds ?? FrameBounds() }
@@ -84,11 +87,11 @@ struct BatchOperation {
   /// values go with any op.
   @inline(__always) var misplacedMember: Problem? {
     // A get returns base64 where the value needs it.
-    if kind != .put, isBase64 && kind != .get || value.map({ $0.value.kind != .null }) == true {
+    if !isPut, isBase64 && kind != .get || value.map({ $0.value.kind != .null }) == true {
       return Problem(
         .invalid, "value and base64 apply only to put. For incr use by, and for a conditional delete use if-match.")
     }
-    if kind == .put, isBase64, value?.value.kind != .string {
+    if isPut, isBase64, value?.value.kind != .string {
       return Problem(.invalid, "base64 requires a value that is a string.")
     }
     return options.delta != 1 && kind != .increment ? Problem(.invalid, "by applies only to incr.") : nil
@@ -101,9 +104,9 @@ struct BatchOperation {
   func fill(_ operation: inout Operation, in storedMap: UnsafeRawBufferPointer, scratch: inout Scratch) throws(Problem)
   {
     (operation.kind, operation.key) = (kind, storedMap.isEmpty ? KeyRef(key) : KeyRef(map: storedMap, key: key))
-    if kind == .put, let value, value.isPlainString, !isBase64 {
+    if isPut, let value, value.isPlainString, !isBase64 {
       (operation.body, operation.contentType) = (value.contents, RecordContentType(code: ContentType.plainText))
-    } else if kind == .put, let value {
+    } else if isPut, let value {
       try operation.setBody(value.value, isBase64: isBase64, scratch: &scratch)
     }
     operation.hasOptions =

@@ -19,6 +19,7 @@ extension Connections {
     usage[.input] = inputBytes
     usage[.clients] += high * MemoryLayout<Connection>.stride
     memory.report(usage)
+    updatePipelines()
     if usage[.transit] > 0 { schedule(shard.monotonicMilliseconds + Limits.stallTimeout) }
   }
 

@@ -62,6 +62,7 @@ package struct Connections: ~Copyable {
     self.memory = memory
     self.capacity = capacity
     slots = .allocate(capacity: capacity)
+    updatePipelines()
   }
 
   deinit {

@@ -5,8 +5,9 @@ import Basics
 /// A few deep pipelines cost much less per request than many shallow ones, so throughput holds under overload.
 /// A connection with one request at a time never waits here.
 struct PipelineQueue {
-  /// Whether connections wait, which no other pipeline may overtake.
-  fileprivate var isClosed: Bool = false
+  /// The account's limit in chunks, which every request checks; -1 while connections wait, so that no other pipeline
+  /// overtakes them.
+  fileprivate var threshold: Int = 0
   fileprivate var waiting: ArraySlice<ConnectionID> = []
   /// The connections that resumed last, and when their turns end at the latest (monotonic nanoseconds).
   fileprivate var active: [(id: ConnectionID, until: UInt64)] = []
@@ -20,15 +21,17 @@ struct PipelineQueue {
 
 extension Connections {
   /// Whether connections must not pipeline deeply.
-  @inline(__always) var isShortOfChunks: Bool {
-    pipelines.isClosed || chunks.used &* Chunk.pageCount > memory.limits[.output]
-  }
+  @inline(__always) var isShortOfChunks: Bool { chunks.used > pipelines.threshold }
+
+  private var chunkLimit: Int { memory.limits[.output] / Chunk.pageCount }
+
+  /// Called when the ledger's limits have changed.
+  mutating func updatePipelines() { if pipelines.threshold >= 0 { pipelines.threshold = chunkLimit } }
 
   /// Chunks that a connection may have while `isShortOfChunks`.
   var shareOfChunks: Int {
-    let limit: Int = memory.limits[.output] / Chunk.pageCount
-    let isTight: Bool = pipelines.isClosed || chunks.used / 3 > limit / 2
-    return isTight ? Limits.minimumChunks : max(Limits.throttledChunks, limit / max(1, open))
+    let isTight: Bool = pipelines.threshold < 0 || chunks.used / 3 > chunkLimit / 2
+    return isTight ? Limits.minimumChunks : max(Limits.throttledChunks, chunkLimit / max(1, open))
   }
 
   /// Whether a connection with so many pending responses and unsent bytes has its share.
@@ -43,7 +46,7 @@ extension Connections {
     guard isShortOfChunks, connection.pointee.client == .http else { return dequeue(connection) }
     connection.pointee.isQueued = true
     pipelines.waiting.append(connection.pointee.id)
-    (pipelines.isClosed, pipelines.deadline) = (true, 0)
+    (pipelines.threshold, pipelines.deadline) = (-1, 0)
   }
 
   /// Unblocks the connection whose turn has come. Call it until it returns false, and parse in between.
@@ -51,11 +54,11 @@ extension Connections {
     var active: [(id: ConnectionID, until: UInt64)] = exchange(&pipelines.active, with: [])
     defer { pipelines.active = active }
     active.removeAll { $0.until <= now || find($0.id)?.pointee.output.gaps ?? 0 == 0 }
-    pipelines.isClosed = false
+    pipelines.threshold = chunkLimit
     while !pipelines.waiting.isEmpty {
       if active.count == PipelineQueue.minimumActive {
         guard !isShortOfChunks else {
-          (pipelines.isClosed, pipelines.deadline) = (true, active[0].until)
+          (pipelines.threshold, pipelines.deadline) = (-1, active[0].until)
           return false
         }
         active.removeFirst()

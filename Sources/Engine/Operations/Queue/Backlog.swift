@@ -169,6 +169,7 @@ extension OperationState {
   }
 
   /// Charges a page of messages. Near the memory bound, the cores that encode such pages must keep up with this one.
+  @inline(never)
   mutating func didRead(messageBytes bytes: Int, _ shard: inout Shard) {
     shard.turn.budget.charge(bytes)
     if shard.pressure > .normal { queue.backlog.pace(.messageReads, nanoseconds: 16 * bytes, now: shard.monotonic) }

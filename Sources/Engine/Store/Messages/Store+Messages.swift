@@ -5,6 +5,7 @@ import Wire
 // memory limits know them, but no table has them: each partition has a tree of its `MessageLog`s.
 extension Store {
   /// The log of this name, if the partition has any of its messages, or had some.
+  @inline(__always)
   func messageLog(_ name: UnsafeRawBufferPointer, in id: PartitionID) -> UnsafeMutablePointer<MessageLog>? {
     find(name, partition(id))
   }
