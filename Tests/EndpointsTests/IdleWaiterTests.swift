@@ -105,6 +105,24 @@ struct IdleWaiterTests {
     #expect(clients[1].text.contains("\"job\""))
   }
 
+  @Test("an idle watcher is polled as rarely as it gets heartbeats, and misses no change")
+  func idleWatcher() {
+    var limits = TestNode.limits
+    (limits.streamHeartbeat, limits.idleTimeout) = (600_000, 600_000)
+    let node = TestNode(limits: limits)
+    let watcher = Self.send(node, "GET", "/v1/watch?map=quiet&from=now")
+    node.advance(10_000)
+    let polls = node.cores[0].shard.metrics.value(.readsParked)
+    node.advance(60_000)
+    let later = node.cores[0].shard.metrics.value(.readsParked)
+    #expect(later == polls)
+    _ = Self.send(node, "GET", "/v1/watch?map=other&from=now")
+    node.advance(10_000)
+    _ = Self.send(node, "PUT", "/v1/maps/quiet/k", body: "changed")
+    node.advance(100)
+    #expect(watcher.text.contains("changed"))
+  }
+
   @Test("a waiter gets a lock whose time to live a plain put has shortened")
   func shortenedLock() {
     let cluster = Self.cluster()

@@ -117,7 +117,9 @@ final class WatchReader: RequestTask {
     }
     page.hasStubs = true
     page.wantsPlaces = source.isWhole && source.wantsPlaces
-    let wait = source.pace.timeout ?? (needsOffsets || wantsPlaces ? Self.quiet : Self.longestWait)
+    // An idle reader checks its sources once for each heartbeat of its streams.
+    let idleWait: UInt64 = max(Self.longestWait, UInt64(context.limits.streamHeartbeat) * 2 / 3)
+    let wait = source.pace.timeout ?? (needsOffsets || wantsPlaces ? Self.quiet : idleWait)
     let isUnfiltered: Bool = source.isWhole && source.pace.timeout == nil && !page.wantsPlaces
     let topic: WatchTopic = isUnfiltered ? WatchTopic(map: watch.topic.map, prefix: []) : watch.topic
     watch.setAsked(number, true)

@@ -19,7 +19,7 @@ struct ChangeFeed {
   var seen: [UInt64] = []
   /// Partitions that may have more, by their index.
   var changed = PartitionSet()
-  /// Maps that are watched, by `number(of:)`, and when they were asked for last (monotonic nanoseconds).
+  /// Maps that are watched, by `number(of:)`, and until when they were asked for (monotonic nanoseconds).
   private var maps: [UInt64: UInt64] = [:]
   /// Who waits for changes of keys that begin alike, by a hash of map and prefix; and by map, how many do so for
   /// prefixes of each length. So a change finds those whom it concerns, however many wait.
@@ -61,8 +61,8 @@ struct ChangeFeed {
   /// The change of a number that is remembered.
   subscript(number: UInt64) -> Change { ring[Int(number % UInt64(ChangeFeed.capacity))] }
 
-  /// Follows a map for a while.
-  mutating func follow(_ map: UInt64, now: UInt64) { maps[map] = now }
+  /// Follows a map until `patience` after the end of a reader's wait (monotonic nanoseconds).
+  mutating func follow(_ map: UInt64, until end: UInt64) { maps[map] = max(end, maps[map] ?? 0) }
 
   /// Whether changes of a map are noted.
   func follows(_ map: UInt64) -> Bool { maps[map] != nil }

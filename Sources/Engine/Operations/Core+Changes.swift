@@ -20,7 +20,7 @@ extension Core {
     let map = ChangeFeed.number(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount))
     if !operations.feed.isUsed { beginFeed() }
     advanceFeed()
-    operations.feed.follow(map, now: monotonic)
+    operations.feed.follow(map, until: monotonic + UInt64(operation.pointee.options.timeout) * 1_000_000)
     var page: ChangePage
     var records = RecordList(capacity: 8)
     let isFollowing = operations.feed.remembers(request.feed, from: request.next)
