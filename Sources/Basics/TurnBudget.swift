@@ -15,8 +15,8 @@ package struct TurnBudget {
   package static var requestCost: Int { 64 }
   package static var parsingCost: Int { 128 }
   package static var pendingCost: Int { 1280 }
-  /// The cost of a request such as `/v1/cluster`, which visits all partitions.
-  package static var reportCost: Int { 32 << 10 }
+  /// The cost of a request such as `/v1/cluster`, which visits all partitions: more than a whole turn.
+  package static var reportCost: Int { 256 << 10 }
 
   package init(size: Int = 0) { remaining = size }
 

@@ -32,7 +32,7 @@ final class DeletionTask: RangeClient {
   private static var writeElement: Int { 0 }
   private static var barrierElement: Int { 1 }
   /// The deletions that one task has in flight, and the tasks of one core.
-  private static var window: Int { 128 }
+  private static var window: Int { 64 }
   private static var maximumTasks: Int { 128 }
 
   init(_ request: DeletionRequest, _ context: inout some TaskHost) throws(Problem) {

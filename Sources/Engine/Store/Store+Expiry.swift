@@ -145,7 +145,7 @@ extension Store {
     if takesOld { p.pointee.oldHeap.postponeFirst(to: later) } else { p.pointee.heap.postponeFirst(to: later) }
     if p.pointee.oldHeap.count == 0 { freeOldHeap(p) }
     // A removal costs more to replicate than to make.
-    var work: Int = isReplicated ? 1024 : 128
+    var work: Int = isReplicated ? 2048 : 128
     var slot = p.pointee.table.firstSlot(tag: UInt64(entry.tag))
     while slot.pointee != 0 && TableLayout.tag(of: slot.pointee) == UInt64(entry.tag) {
       let record = self.record(of: slot.pointee)
