@@ -58,11 +58,12 @@ final class CatalogTask: HTTPTask, RequestTask {
 
   func start(_ context: inout some TaskHost) {
     assign(.all, avoiding: [], &context)
-    resume(&context)
+    if context.turn.budget.isSpent { proceed(&context) } else { resume(&context) }
   }
 
   /// Sends the queued requests.
   func resume(_ context: inout some TaskHost) {
+    defer { context.turn.budget.exhaust() }
     let assignments = queued
     queued = []
     for assignment in assignments {

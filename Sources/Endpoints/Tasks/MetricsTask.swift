@@ -13,6 +13,7 @@ final class MetricsTask: HTTPTask, RequestTask {
   private let prefixes: [[UInt8]]
   private var sum: MetricsSum
   private var missing = 0
+  private var hasBegun: Bool = false
   /// The cores whose next slice of groups is requested in a later turn.
   private var scans: [(core: Int, cursor: GroupScan.Cursor)] = []
 
@@ -27,6 +28,14 @@ final class MetricsTask: HTTPTask, RequestTask {
   }
 
   func start(_ context: inout some TaskHost) {
+    guard context.turn.budget.isSpent else { return begin(&context) }
+    suspend(&context)
+    context.tasks.wake(id)
+  }
+
+  private func begin(_ context: inout some TaskHost) {
+    hasBegun = true
+    defer { context.turn.budget.exhaust() }
     let cores = context.responsiveCores
     var queries = [CoreQuery(kind: .metrics(withDigests: page != .metrics))]
     if page == .cluster(showsData: true) {
@@ -45,6 +54,7 @@ final class MetricsTask: HTTPTask, RequestTask {
   }
 
   func resume(_ context: inout some TaskHost) {
+    guard hasBegun else { return begin(&context) }
     for (core, cursor) in exchange(&scans, with: []) {
       let element: Int = Self.groupsElement + core
       let slice: OperationResult? = context.ask(core, CoreQuery(kind: .groups(cursor))) {

@@ -22,6 +22,7 @@ final class NodeActivityTask: RequestTask {
   }
 
   func resume(_ context: inout some TaskHost) {
+    context.turn.budget.exhaust()
     let cores = context.responsiveCores
     pending = cores.count
     let query = CoreQuery(kind: .activity, options: request.bytes)
