@@ -148,7 +148,11 @@ extension Core {
         guard !records[index].isMessage, operations.feed.follows(map) else { continue }
         if records[index].isTouched, shard.store.leases.covers(records[index].map) { continue }
         operations.feed.note(ChangeFeed.Change(map: map, record: shard.store.bookmark(records[index], in: id)))
-        for reader in operations.feed.take(map, changed: records[index].key) { operations.readers.wake(reader) }
+        for reader in operations.feed.take(map, changed: records[index].key) {
+          // No earlier change concerns it, and those of other maps may have pushed its position out of the feed.
+          ChangePage.setNext(operations.feed.next - 1, in: OperationView(reader.bytes.baseAddress!).record.value)
+          operations.readers.wake(reader)
+        }
       }
       operations.feed.seen[part] = end
     }
