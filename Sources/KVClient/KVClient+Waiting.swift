@@ -8,13 +8,21 @@ extension KVClient {
   /// Whether another caller may wait for a lock at a node. Concurrent callers can exceed the limit slightly.
   var canWaitAtNode: Bool { waitingWrites.load(ordering: .relaxed) < Self.maximumWaitingWrites }
 
+  /// What ends a waiting put. Both operations have its idempotency key.
+  struct Withdrawal: Sendable {
+    /// The put without a wait. It saves a result, which the node replays to later attempts.
+    let put: ClientOperation
+    /// The put with a wait of 0. It gives up the place in the line, so that the pending attempt ends now.
+    let lastAttempt: ClientOperation
+  }
+
   /// Executes an operation that obtains a lock or a job. The wait is added to the client's timeout.
   ///
   /// No frame cancels an operation. So if the caller is cancelled, the call continues, and `undo` gets its result.
   ///
-  /// - Parameter withdrawal: an operation that ends the wait at the node; nil to let the wait run out.
+  /// - Parameter withdrawal: nil to let the wait run out.
   func claimingCall(
-    _ operation: ClientOperation, wait: Duration, withdrawal: ClientOperation? = nil,
+    _ operation: ClientOperation, wait: Duration, withdrawal: Withdrawal? = nil,
     undo: @escaping @Sendable (ClientAnswer) async throws -> Void
   ) async -> Result<ClientAnswer, ClientFailure> {
     guard !Task.isCancelled else { return .failure(.cancelled) }
@@ -48,10 +56,12 @@ extension KVClient {
   }
 
   /// Returns whether a node has saved a result, which ends the wait.
-  private func withdraw(_ operation: ClientOperation, undo: (ClientAnswer) async throws -> Void) async -> Bool {
-    guard case .success(let reply) = await patientCall(operation, wait: .zero) else { return false }
+  private func withdraw(_ withdrawal: Withdrawal, undo: (ClientAnswer) async throws -> Void) async -> Bool {
+    guard case .success(let reply) = await patientCall(withdrawal.put, wait: .zero) else { return false }
     if !reply.isFailure { try? await undo(reply) }
-    return !reply.isFailure || reply.status == 412
+    guard !reply.isFailure || reply.status == 412 else { return false }
+    _ = await patientCall(withdrawal.lastAttempt, wait: .zero)
+    return true
   }
 
   /// Executes a put that waits for its key to be absent, or a take that waits for a message: see `claimingCall`.
@@ -61,12 +71,14 @@ extension KVClient {
   ) async throws -> ClientAnswer {
     var terms: ClientTerms = terms
     let operation: ClientOperation
-    var withdrawal: ClientOperation?
+    var withdrawal: Withdrawal?
     do throws(ClientFailure) {
       if kind == .put, wait != nil {
-        // The same put without a wait saves a result under this key. The node replays that to the waiting one.
         terms.once = ordinaryKey()
-        withdrawal = try ClientOperation(kind, map: map, key: key, value: value, terms: terms)
+        let put: ClientOperation = try ClientOperation(kind, map: map, key: key, value: value, terms: terms)
+        terms.range = FrameRange(from: 0)
+        withdrawal = Withdrawal(
+          put: put, lastAttempt: try ClientOperation(kind, map: map, key: key, value: value, terms: terms))
       } else {
         terms.once = retryKey(waits: wait != nil)
       }
