@@ -97,7 +97,8 @@ test("set stores the same bytes as the codec json, whatever the value", async (t
   const name = unique();
   const units = Array.from({ length: 0x90 }, (_, unit) => String.fromCharCode(unit));
   const values = [
-    null, true, false, 0, -0, -1.5, 1e-7, 0.1 + 0.2, 2 ** 53 - 1, 2 ** 53, -1e21, NaN, Infinity, BigInt(2) ** BigInt(60),
+    null, true, false, 0, -0, -1.5, 1e-7, 0.1 + 0.2, 2 ** 53 - 1, 2 ** 53, -1e21, NaN, Infinity,
+    BigInt(2) ** BigInt(60),
     "", units, "\u07ff\u0800\ud7ff\ue000\uffff\u2028", "😀", "\ud800", "\udfff", "x".repeat(201), "\0".repeat(200),
     [], {}, [[], {}, [null]], [undefined], new Array(2), [() => 1], new Date(0), new Date(NaN), new Map([[1, 2]]),
     { a: undefined, b: 1, c: undefined, 2: 2, 'é"': { d: Symbol("d") } }, { a: undefined, 'é"': 1, 2: 2 },
