@@ -67,7 +67,7 @@
     "sendsValuesWhole, slow links": 2,
     "showsUncommitted": 1,
     "shrinksEarly": 1,
-    "skipsChanges": 3,
+    "skipsChanges": 1,
     "skipsJournalSync": 1,
     "skipsLinkProbe, MTU black hole": 1,
     "skipsProbation, flapping node": 1,
