@@ -61,7 +61,7 @@ struct ChangeFeed {
   /// The change of a number that is remembered.
   subscript(number: UInt64) -> Change { ring[Int(number % UInt64(ChangeFeed.capacity))] }
 
-  /// Follows a map until `patience` after the end of a reader's wait (monotonic nanoseconds).
+  /// Follows a map until a reader's wait ends (monotonic nanoseconds), and for a grace period after that.
   mutating func follow(_ map: UInt64, until end: UInt64) { maps[map] = max(end, maps[map] ?? 0) }
 
   /// Whether changes of a map are noted.
