@@ -52,16 +52,15 @@ def test_nodes_that_start_one_by_one_with_expect_1_keep_the_revisions(site, ever
 def test_a_full_cache_evicts_no_key_for_a_node_that_starts_late(site):
     options = {"memory": "32MiB", "every": "off", "arguments": ("--evict", "lru")}
     nodes = site.start(0, 1, 2, 3, **options)
-    write(nodes[0], "v" * 1000, 28_000)
-    count = run_kvd("keys", "--count", "--node", nodes[0].url).stdout
-    assert int(count) > 25_000
+    # A node holds about 22,000 of these keys: more than its share of four, and fewer than all.
+    write(nodes[0], "v" * 1000, 25_000)
     stop(nodes)
     nodes = site.start(0, 1, 2, **options)
     held = [metric(node, "kvd_keys") for node in nodes]
     # Longer than a running cluster waits for a member.
     lasts(6)
     assert [metric(node, "kvd_keys") for node in nodes] == held
-    assert run_kvd("keys", "--count", "--node", site.start(3, **options)[0].url).stdout == count
+    assert run_kvd("keys", "--count", "--node", site.start(3, **options)[0].url).stdout == "25000\n"
 
 
 def test_a_founder_without_a_directory_leaves_a_cluster_with_synced_writes(site):

@@ -50,6 +50,19 @@ struct EvictionTests {
     #expect(kept < 500)
   }
 
+  @Test("a shortage that lasts while a node owns nothing costs one step of eviction, however long it lasts")
+  func shortageOfReplica() throws {
+    var harness = StoreHarness(memory: 16 << 20, eviction: .lru, space: 64 << 20)
+    for key in 0..<2_000 { _ = try harness.put("key\(key)", bytes(4_000)) }
+    let partitions = (0..<harness.store.partitionTotal).map { PartitionID(UInt16($0)) }
+    for partition in partitions { harness.store.setReplicated(partition, isPassive: true) }
+    for time in stride(from: 2_000 as UInt64, to: 2_500, by: 10) { harness.store.evictForCopy(time: time) }
+    for partition in partitions { harness.store.setPassive(false, partition) }
+    for time in stride(from: 3_000 as UInt64, to: 4_000, by: 50) { harness.settle(now: time) }
+    let kept = (0..<2_000).count { harness.record("key\($0)") != nil }
+    #expect((1_900..<2_000).contains(kept))
+  }
+
   @Test("keys whose popularity declines with age are valued by it, however they were used")
   func age() {
     var model = ReuseModel()

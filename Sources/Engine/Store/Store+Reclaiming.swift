@@ -105,11 +105,15 @@ extension Store {
   @inline(__always)
   var isOverfull: Bool {
     guard isReplicated && isEvicting else { return false }
-    let overhead =
-      (indexPages &+ ordered.pages &+ hand.historyPages &+ chargedPages) &<< PageAllocator.pageShift &+ 10 &* count
     let bound = evictionBound &+ quotaShift
-    return liveBytes &- victimBytes &+ overhead > bound
-      &- (balance.debt > 0 ? bound / (balance.hasOlderMembers ? 8 : 32) : 0)
+    return keptBytes > bound &- (balance.debt > 0 ? bound / (balance.hasOlderMembers ? 8 : 32) : 0)
+  }
+
+  /// What `evictionBound` limits: the records that are not on their way out, and their indexes.
+  @inline(__always)
+  private var keptBytes: Int {
+    let overheadPages: Int = indexPages &+ ordered.pages &+ hand.historyPages &+ chargedPages
+    return liveBytes &- victimBytes &+ overheadPages &<< PageAllocator.pageShift &+ 10 &* count
   }
 
   /// What the quota adds to `evictionBound`, which is for an equal share of the node's memory.
@@ -133,11 +137,12 @@ extension Store {
     }
   }
 
-  /// A copy elsewhere has less room than there is here: a 64th of what is alive goes, once in a while until it has.
+  /// A copy is short of memory: evicts a 64th of the data. Calls repeat while the shortage lasts, but add up only as
+  /// far as eviction has followed, which it cannot while this node owns nothing.
   package mutating func evictForCopy(time: UInt64) {
     guard time &- copyWasShort >= Store.barrenFor else { return }
     copyWasShort = time
-    evictionBound = min(evictionBound + quotaShift, liveBytes - victimBytes + 8 * count) / 64 * 63 - quotaShift
+    evictionBound = min(evictionBound, keptBytes / 64 * 63 - quotaShift)
   }
 
   /// A partition is being copied here. Its records are no reason to evict below the store's own limit.
