@@ -65,4 +65,12 @@ extension Topology {
     let active = members.indices.filter { members[$0]?.state == .active }
     return ZoneMap(self).quorumSize(atMost: min(Int(copies), active.count), among: active)
   }
+
+  /// `possibleCopies`, or fewer if only two zones are active and the planner has found that they lack memory for more.
+  package var affordableCopies: Int {
+    let zones: Set<String> = Set(members.compactMap { $0?.state == .active ? $0?.zone : nil })
+    guard zones.count == 2, !zones.contains(""), let placed: Int = partitions.map(\.replicas.count).max(), placed > 1
+    else { return possibleCopies }
+    return min(placed, possibleCopies)
+  }
 }

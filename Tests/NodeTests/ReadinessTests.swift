@@ -76,6 +76,15 @@ struct ReadinessTests {
     #expect(readiness(topology, of: 1, readyCopies: Limits.readyCopiesInKubernetes).problem == nil)
   }
 
+  @Test("a node is ready with two copies if the two remaining zones have no memory for a third")
+  func twoZones() {
+    var topology = topology([32, 32, 32, 32]) { $0 % 2 == 0 ? [0, 1] : [2, 3] }
+    for (slot, zone) in ["a", "b", "a", "b"].enumerated() { topology.members[slot]!.zone = zone }
+    #expect(readiness(topology, of: 3).problem == nil)
+    topology.members[3]!.zone = "c"
+    #expect(readiness(topology, of: 3).obstacle == .missingCopies(partitions: 1024, members: []))
+  }
+
   @Test("after a cold start, stalled partitions keep no node from becoming ready")
   func stalled() {
     var topology = topology([256, 256, 256]) { _ in [0, 1, 2] }

@@ -118,9 +118,8 @@ struct ZoneReport {
 
   /// Explains the effect of `CopyBudget`.
   private var memoryMessage: String? {
-    guard zones.count == 2, unzoned.isEmpty, let placed = topology.partitions.map(\.replicas.count).max(),
-      placed > 1, placed < topology.possibleCopies
-    else { return nil }
+    let placed: Int = topology.affordableCopies
+    guard placed < topology.possibleCopies else { return nil }
     return "Partitions have \(placed) copies instead of \(topology.possibleCopies), because two zones have no memory "
       + "for more. Bring back the third zone, or add nodes."
   }

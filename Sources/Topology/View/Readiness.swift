@@ -63,7 +63,7 @@ package struct Readiness: Equatable, Sendable {
     let isActive = topology.members.map { $0?.state == .active }
     let active = isActive.count { $0 }
     let isLate: [Bool] = topology.members.map { $0.map(topology.isLate) ?? false }
-    let copies = topology.possibleCopies
+    let copies = topology.affordableCopies
     let small = topology.smallMembers.compactMap { topology.slot(of: $0.id) }
     let hasEnoughLarge = active - small.count >= min(copies, readyCopies)
     var (unplaced, missing) = (0, 0)
