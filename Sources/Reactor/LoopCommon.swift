@@ -24,6 +24,9 @@ package struct LoopOptions: Sendable, Equatable {
   /// The most bytes of one `received` event if the owner said where they go: as many as stay in the cache of a core
   /// (usually 512 KiB or more) until the owner reads them.
   package var fillBytes = 256 << 10
+  /// The bytes after which a multishot receive ends, and continues in the next turn. Without this limit, the kernel
+  /// fills 33 buffers from each fast sender before the owner sees any of them.
+  package var multishotBytes: Int = 96 << 10
   /// The most receive buffers, a power of two. 64 are in use until a turn needs more.
   package var receiveBuffers = 512
   /// How many of them take `receiveBytes`. The others take one page.

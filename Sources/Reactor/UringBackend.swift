@@ -27,6 +27,8 @@ struct UringBackend: ~Copyable {
   var firstToReceive: UInt32 = 0
   /// Bytes received since a receive last emptied its socket.
   var burstBytes: Int = 0
+  /// `LoopOptions.multishotBytes`; 0 if the kernel has no such limit.
+  let receiveLimit: UInt32
   /// The slots of the quiet sends that aren't known to be done.
   let quiet: UnsafeMutablePointer<UInt32>
   var quietCount = 0
@@ -62,6 +64,7 @@ struct UringBackend: ~Copyable {
     (self.ring, self.buffers, own) = (ring, ownBuffers, (ring, ownBuffers))
     quietCapacity = ring.pointee.flags & IORING_SETUP_DEFER_TASKRUN != 0 ? options.events / 2 : 0
     quiet = .allocate(capacity: options.events / 2)
+    receiveLimit = UringSetup.limitsReceives(ring) ? UInt32(options.multishotBytes) : 0
     alarmTime = .allocate(capacity: 1)
     alarmTime.initialize(to: __kernel_timespec())
     datagrams = .allocate(capacity: LoopOptions.maximumDatagramSockets)
@@ -120,6 +123,7 @@ struct UringBackend: ~Copyable {
     let limit: Int = slot.pointee.flags.contains(.throttled) ? common.throttledBytes : 0
     if isMultishot && limit == 0 {
       io_uring_prep_recv_multishot(entry, slot.pointee.descriptor, nil, 0, 0)
+      entry.pointee.receiveLimit = receiveLimit
       slot.pointee.flags.insert(.multishot)
     } else {
       io_uring_prep_recv(entry, slot.pointee.descriptor, nil, limit, 0)

@@ -41,4 +41,25 @@ enum UringSetup {
     }
     return result
   }
+
+  /// Whether a multishot receive can be told to end after so many bytes (Linux 6.17). The ring must be idle.
+  static func limitsReceives(_ ring: UnsafeMutablePointer<io_uring>) -> Bool {
+    guard let entry: UnsafeMutablePointer<io_uring_sqe> = io_uring_get_sqe(ring) else { return false }
+    io_uring_prep_recv_multishot(entry, -1, nil, 0, 0)
+    entry.pointee.flags |= kvd_sqe_buffer_select()
+    entry.pointee.receiveLimit = 1
+    entry.pointee.user_data = UserData(.ignored, 0).rawValue
+    guard io_uring_submit_and_wait(ring, 1) == 1, kvd_cq_ready(ring) == 1 else { return false }
+    defer { io_uring_cq_advance(ring, 1) }
+    // An older kernel rejects the limit with EINVAL, before it looks at the descriptor.
+    return kvd_cq_at(ring, kvd_cq_head(ring)).pointee.res == -EBADF
+  }
+}
+
+extension io_uring_sqe {
+  /// The bytes after which a multishot receive ends; 0 for no limit. Older headers lack the field's name, `optlen`.
+  @inline(__always) var receiveLimit: UInt32 {
+    get { file_index }
+    set { file_index = newValue }
+  }
 }

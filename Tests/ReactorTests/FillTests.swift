@@ -40,6 +40,24 @@ import Testing
     try server.turn("closed") { server.count(.closed) == 1 }
   }
 
+  @Test("are few in each turn, however much a sender has queued", arguments: backends)
+  func boundedTurns(_ backend: Backend) throws {
+    let server = try Server(backend) { ($0.receiveBytes, $0.multishotBytes) = (4096, 8192) }
+    let client = try Client(server.address)
+    try server.turn("accepted") { server.count(.accepted) == 1 }
+    let input = pattern(48 << 10, seed: 3)
+    try #require(client.write(input[...]) == input.count)
+    try client.awaitDelivery()
+    var totals = [0]
+    try server.turn("all arrives") {
+      totals.append(server.received[server.accepted[0]]?.count ?? 0)
+      return totals.last == input.count
+    }
+    let isLimited = server.loop.uring?.pointee.receiveLimit != 0
+    #expect(zip(totals, totals.dropFirst()).map { $1 - $0 }.max()! <= (isLimited ? 8192 : input.count))
+    #expect(server.received[server.accepted[0]] == input)
+  }
+
   @Test("aren't waited for any more once the socket is closed, ended or paused", arguments: backends)
   func ends(_ backend: Backend) throws {
     let server = try Server(backend)
