@@ -1,3 +1,4 @@
+import Basics
 import Engine
 import Topology
 import Wire
@@ -15,8 +16,9 @@ struct RangeMerge {
   /// confirmations.
   private var refills: Int
 
-  /// Records that one turn merges.
-  private static var sliceCount: Int { 512 }
+  /// What merging a record costs in a `TurnBudget`, and how many records are merged even if that is spent.
+  private static var recordCost: Int { 384 }
+  private static var minimumSlice: Int { 32 }
 
   init(_ query: RangeQuery) { (self.query, refills) = (query, query.readLevel == .local ? 2 : 1) }
 
@@ -28,13 +30,14 @@ struct RangeMerge {
   }
 
   /// Moves records to the page. Returns false if there is more to move in a later turn.
-  mutating func advance() -> Bool {
-    for _ in 0..<Self.sliceCount {
+  mutating func advance(_ budget: inout TurnBudget) -> Bool {
+    for _ in 0..<max(Self.minimumSlice, budget.remaining / Self.recordCost) {
       guard let source: RangeSource = leader, let position: [UInt8] = source.head else { return true }
       // A cursor cannot divide the keys of a tag.
       let isTied: Bool = query.order == .hash && last?.starts(with: position[..<query.order.prefixCount]) == true
       guard isTied || !isFull && !sources.contains(where: { $0.blocks(position) }) else { return true }
       let record: ArraySlice<UInt8> = source.removeHead()
+      budget.charge(Self.recordCost)
       guard !query.order.isNumeric || keys.insert(position[query.order.prefixCount...]).inserted else { continue }
       page.records += record
       (page.count, last) = (page.count + 1, position)

@@ -77,10 +77,10 @@ final class RangeReader {
       route(source, &context)
     }
     merge.sources.first(where: \.isSorting)?.continueSorting()
-    var (isMerged, hasProgressed): (Bool, Bool) = (merge.advance(), false)
+    var (isMerged, hasProgressed): (Bool, Bool) = (merge.advance(&context.turn.budget), false)
     if outcome == nil, isMerged, !merge.isComplete {
       hasProgressed = ask(task, &context)
-      isMerged = merge.advance()
+      isMerged = merge.advance(&context.turn.budget)
     }
     if let outcome { return outcome }
     if isMerged, merge.isComplete { return merge.sources.contains { $0.unconfirmed > 0 } ? nil : .page(merge.result) }
