@@ -70,13 +70,15 @@ extension CoreMetrics {
   private func appendLatencies(to text: inout MetricsText) {
     let name = "kvd_request_duration_seconds"
     text.describe(name, "histogram", "Time from receiving a request to sending its response, by route.")
+    let bounds: [String] = (0..<Metrics.bucketCount).map { bucket in
+      ",le=\"\(bucket < Metrics.bounds.count ? MetricsText.seconds(Metrics.bounds[bucket]) : "+Inf")\"} "
+    }
     for route in Route.allCases {
+      let series: String = "\(name)_bucket{route=\"\(route.name)\""
       var count = UInt64(0)
-      for bucket in 0..<Metrics.bucketCount {
+      for (bucket, bound) in bounds.enumerated() {
         count += values[Metrics.bucketIndex(route, bucket)]
-        let bound =
-          bucket < Metrics.bounds.count ? MetricsText.seconds(Metrics.bounds[bucket]) : "+Inf"
-        text.add("\(name)_bucket{route=\"\(route.name)\",le=\"\(bound)\"} \(count)")
+        text.add(series, bound, String(count))
       }
       text.add("\(name)_sum{route=\"\(route.name)\"} \(MetricsText.seconds(values[Metrics.sumIndex(route)]))")
       text.add("\(name)_count{route=\"\(route.name)\"} \(count)")

@@ -17,6 +17,13 @@ struct MetricsText {
     bytes.append(UInt8(ascii: "\n"))
   }
 
+  /// Appends a line from its parts, without the cost of joining them first.
+  mutating func add(_ series: String, _ labels: String, _ value: String) {
+    bytes.append(contentsOf: series.utf8)
+    bytes.append(contentsOf: labels.utf8)
+    add(value)
+  }
+
   /// Nanoseconds as decimal seconds.
   static func seconds(_ nanoseconds: UInt64) -> String {
     let fraction = String(nanoseconds % 1_000_000_000)

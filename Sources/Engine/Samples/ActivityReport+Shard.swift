@@ -49,6 +49,7 @@ extension ActivityReport {
     func bucket(_ hash: UInt64) -> Int { Int(hash % UInt64(16 * Limits.keptSamples)) }
     for sample in samples { counts[bucket(sample.hash)] += 1 }
     var singles: Int = 0
+    var (keyTable, mapTable): (TrafficTable, TrafficTable) = (TrafficTable(), TrafficTable())
     var (container, containerHash, isVisible): (RequestTarget, UInt64, Bool) = (RequestTarget(), 0, false)
     for (index, sample) in samples.enumerated() {
       if index == 0 || !sampler.haveSameMap(sample, samples[index - 1]) {
@@ -60,26 +61,40 @@ extension ActivityReport {
       guard isVisible else { continue }
       let weight = UInt64((Double(sample.weight) * Double(window) / Double(covered)).rounded())
       var row = Traffic(
-        target: container, hash: containerHash, reads: sample.isWrite ? 0 : weight, writes: sample.isWrite ? weight : 0,
-        writtenBytes: weight &* UInt64(sample.bytes), samples: 1, client: sample.client, clientRequests: weight)
+        target: RequestTarget(), hash: containerHash, reads: sample.isWrite ? 0 : weight,
+        writes: sample.isWrite ? weight : 0, writtenBytes: weight &* UInt64(sample.bytes), samples: 1,
+        client: sample.client, clientRequests: weight)
       requests += weight
       byClient[sample.client, default: 0] += weight
-      // Consecutive samples are mostly of one map and client.
-      if let last: Int = maps.indices.last, maps[last].hash == row.hash, maps[last].client == row.client {
-        maps[last].add(row)
-        maps[last].clientRequests = maps[last].requests
-      } else {
-        maps.append(row)
-      }
+      mapTable.add(row, target: container)
       let isSingle: Bool = counts[bucket(sample.hash)] == 1
       guard !container.isLog, !isSingle || singles < Limits.activityRows else { continue }
       if isSingle { singles += 1 }
-      (row.target, row.hash) = (sampler.target(of: sample), sample.hash)
-      if !row.target.key.isEmpty { hotKeys.append(row) }
+      row.hash = sample.hash
+      keyTable.add(row, target: sampler.target(of: sample))
     }
-    hotKeys = Self.combine(Self.combine(hotKeys, byClient: true))
-    maps = Self.combine(Self.combine(maps, byClient: true))
+    hotKeys = Self.combine(keyTable.rows.filter { !$0.target.key.isEmpty })
+    maps = Self.combine(mapTable.rows)
     return byClient
+  }
+}
+
+/// The sums of the samples of each target and client.
+private struct TrafficTable {
+  private(set) var rows: [ActivityReport.Traffic] = []
+  private var indices: [UInt64: Int] = [:]
+
+  /// Copying a target is expensive, so it is evaluated only for a new row.
+  mutating func add(_ row: ActivityReport.Traffic, target: @autoclosure () -> RequestTarget) {
+    let identity: UInt64 = row.hash ^ (row.client.high &* 0x9E37_79B9_7F4A_7C15 &+ row.client.low)
+    if let index: Int = indices[identity] {
+      rows[index].add(row)
+      rows[index].clientRequests = rows[index].requests
+    } else {
+      indices[identity] = rows.count
+      rows.append(row)
+      rows[rows.count - 1].target = target()
+    }
   }
 }
 

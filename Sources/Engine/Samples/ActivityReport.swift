@@ -117,19 +117,16 @@ package struct ActivityReport {
     clients = Array(clients.sorted { $0.rank > $1.rank }.prefix(rows))
   }
 
-  /// Adds up the rows of each target; with `byClient`, those of each target and client.
-  static func combine(_ rows: [Traffic], byClient: Bool = false) -> [Traffic] {
+  /// Adds up the rows of each target.
+  static func combine(_ rows: [Traffic]) -> [Traffic] {
     var indices: [UInt64: Int] = Dictionary(minimumCapacity: rows.count)
     var sums: [Traffic] = []
     sums.reserveCapacity(rows.count)
     for row in rows {
-      let host: UInt64 = row.client.high &* 0x9E37_79B9_7F4A_7C15 &+ row.client.low
-      let identity: UInt64 = byClient ? row.hash ^ host : row.hash
-      if let index = indices[identity] {
+      if let index = indices[row.hash] {
         sums[index].add(row)
-        if byClient { sums[index].clientRequests = sums[index].requests }
       } else {
-        indices[identity] = sums.count
+        indices[row.hash] = sums.count
         sums.append(row)
       }
     }
