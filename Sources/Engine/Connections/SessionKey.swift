@@ -32,6 +32,19 @@ package struct SessionKey {
     UInt64(bigEndian: key.baseAddress.unsafelyUnwrapped.loadUnaligned(fromByteOffset: 16, as: UInt64.self))
   }
 
+  /// A hash of the bytes that differ among the keys of one session, which has a table of its own. Returns nil for an
+  /// ordinary key, and if the suffix is longer than a word.
+  @inline(always)
+  static func hash(_ key: UnsafeRawBufferPointer, seed: UInt64) -> UInt64? {
+    guard key.count <= count + 8, let fields: SessionKey = SessionKey(key) else { return nil }
+    func mix(_ state: UInt64, _ word: UInt64) -> UInt64 {
+      let (high, low): (UInt64, UInt64) = (state ^ word).multipliedFullWidth(by: 0x9E37_79B9_7F4A_7C15)
+      return high ^ low
+    }
+    let tail: UInt64 = key.baseAddress.unsafelyUnwrapped.loadUnaligned(fromByteOffset: key.count &- 8, as: UInt64.self)
+    return mix(mix(mix(seed, fields.sequence), fields.floor), tail)
+  }
+
   /// The bytes of a marker.
   static func marker(of session: SIMD2<UInt64>, floor: UInt64) -> SIMD4<UInt64> {
     SIMD4(lowHalf: session, highHalf: SIMD2(0, floor.bigEndian))

@@ -200,7 +200,10 @@ struct Dedup: ~Copyable {
   }
 
   /// Of a key.
-  func hash(_ key: UnsafeRawBufferPointer) -> UInt64 { xxh3(key.baseAddress, count: key.count, seed: seed) }
+  @inline(always)
+  func hash(_ key: UnsafeRawBufferPointer) -> UInt64 {
+    SessionKey.hash(key, seed: seed) ?? xxh3(key.baseAddress, count: key.count, seed: seed)
+  }
 
   /// What is wrong; nil if nothing is.
   func checkInvariants() -> String? {

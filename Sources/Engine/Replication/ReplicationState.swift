@@ -128,8 +128,8 @@ struct ReplicationState: ~Copyable {
   /// What is asked for, by partition, and whether that is news.
   var partitionRequests: [Int: PartitionRequest] = [:]
   var hasNewPartitionRequests = false
-  /// By part: whether results were saved in this turn.
-  var hasNewResults: [Bool] = []
+  /// The parts in which results were saved in this turn.
+  var withNewResults: PartitionSet = PartitionSet()
   /// Partitions of other cores that are told nothing of their owners' writes, since a result was lost: see
   /// `Replicator.mayPass`.
   var deaf: Set<UInt16> = []
@@ -180,7 +180,6 @@ struct ReplicationState: ~Copyable {
     dirty = PartitionList(below: count)
     hasNews = [Bool](repeating: false, count: count)
     schedule = TickSchedule(count: count)
-    hasNewResults = [Bool](repeating: false, count: count)
     handOvers = HandOvers(below: count)
     catchingUp = PartitionList(below: count)
   }

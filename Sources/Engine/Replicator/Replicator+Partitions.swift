@@ -104,7 +104,7 @@ extension Replicator {
       state.caches.quietUntil[part] = shard.monotonic + UInt64(shard.limits.cacheLease) * 1_000_000
     }
     // Followers receive all saved results when their streams start.
-    if change.becameOwner { state.hasNewResults[part] = false }
+    if change.becameOwner { state.withNewResults.remove(part) }
     if change.becameOwner { shard.store.setEpoch(max(shard.store.epoch(of: id), entry.epoch), of: id) }
     updatePassive(part, &shard)
     for wait in deposed { events.append(Event(wait)) }

@@ -9,7 +9,7 @@ extension Replicator {
   mutating func replicateResult(in partition: PartitionID, _ shard: inout Shard) {
     let part = shard.part(partition)
     guard state[part].leads else { return }
-    state.hasNewResults[part] = true
+    state.withNewResults.insert(part)
     state.touchWritten(part)
   }
 
@@ -18,7 +18,7 @@ extension Replicator {
   mutating func sendResults(
     _ part: Int, _ id: PartitionID, _ epoch: Epoch, _ shard: inout Shard, _ results: inout Dedup
   ) -> Bool {
-    state.hasNewResults[part] = false
+    state.withNewResults.remove(part)
     let owner: UnsafeMutablePointer<Owner> = state.owner(part)
     if streamResults(owner, id, &shard, results) { return true }
     var isComplete: Bool = true
@@ -77,7 +77,8 @@ extension Replicator {
           else { return false }
         }
         guard let saved: ResultWindow.Entry = results.next(&cursor, of: id, now: shard.wall) else { return true }
-        let isValid: Bool = shard.stillHas(saved.basis)
+        // A failover truncates only records of earlier epochs.
+        let isValid: Bool = saved.basis.epoch == epoch || shard.stillHas(saved.basis)
         for index in followers.indices {
           if isValid { send(saved, id, epoch, to: followers[index], &shard) }
           followers[index].nextResult = cursor
