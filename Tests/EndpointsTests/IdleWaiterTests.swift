@@ -123,6 +123,33 @@ struct IdleWaiterTests {
     #expect(watcher.text.contains("changed"))
   }
 
+  @Test("a poll of a key outlasts an election, but ends with 503 on a node that stays cut off")
+  func pollWithoutLease() {
+    let cluster = Self.cluster()
+    let reader = Self.send(cluster.nodes[1], "GET", "/k?wait=1h")
+    cluster.advance(100)
+    cluster.nodes[1].lease = 0
+    cluster.advance(2_000)
+    cluster.nodes[1].lease = .max
+    cluster.advance(10_000)
+    #expect(reader.takeAnswers().isEmpty)
+    cluster.nodes[1].lease = cluster.nodes[1].cores[0].monotonic
+    cluster.advance(6_000)
+    let latecomer = Self.send(cluster.nodes[1], "GET", "/k?wait=1h")
+    cluster.advance(10)
+    #expect([reader, latecomer].flatMap { $0.takeAnswers().map(\.status) } == [503, 503])
+  }
+
+  @Test("a poll of a key ends with 503 when its map changes its mode", arguments: ["atomic", "cache"])
+  func pollOfChangedMap(mode: String) {
+    let node = TestNode()
+    let readers = ["m", "other"].map { Self.send(node, "GET", "/v1/maps/\($0)/k?wait=30s") }
+    node.advance(100)
+    #expect(node.ask("PUT", "/v1/maps/m", body: "{\"mode\":\"\(mode)\"}").status == 200)
+    node.advance(100)
+    #expect(readers.map { $0.takeAnswers().map(\.status) } == [[503], []])
+  }
+
   @Test("a waiter gets a lock whose time to live a plain put has shortened")
   func shortenedLock() {
     let cluster = Self.cluster()

@@ -89,6 +89,8 @@ extension Core {
       operations.readers.wakeAll { _ in true }
       operations.lines.noteOwnersChanged()
     }
+    operations.readers.leaseDeadline =
+      hasLease ? .max : shard.cluster.leaseLost + UInt64(limits.clusterWait) * 1_000_000
     // What waited for the lease goes on.
     if hasLease { operations.retryOwners(shard.cluster.routes) }
   }

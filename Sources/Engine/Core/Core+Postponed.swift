@@ -15,6 +15,10 @@ extension Core {
     if operations.feed.isUsed { turnFeed() }
     if !operations.jobs.isEmpty { turnJobs() }
     if tasks.areInUse { endpoints.serveWorkers(&self) }
+    if monotonic >= operations.readers.leaseDeadline {
+      operations.readers.leaseDeadline = .max
+      operations.readers.wakeAll { _ in true }
+    }
     // Whoever waits still has nothing to hear of: its time may be over.
     if operations.readers.hasWoken { retryWoken() }
     if monotonic >= operations.lines.deadline {
@@ -91,6 +95,10 @@ extension Core {
     }
     operation.pointee.isRelayed = waiter.isRelayed
     operation.pointee.endWaitEarly()
+    if operation.pointee.kind.readsOneKey, operation.pointee.mayLongPoll, keyspace.maps.hides(operation.pointee.key) {
+      complete(waiter.token, OperationResult(.pollOfChangedMap))
+      return false
+    }
     let place = Destination(rawValue: destination(of: operation))
     if place.rawValue < 0 {
       // A long poll that was woken came before all that is held.

@@ -77,7 +77,7 @@ extension Core {
     shard.cluster.interruptions = topology.recovery.interruptions
     shard.cluster.life = ClusterState.life(of: id, losses: shard.cluster.interruptions.reduce(losses) { $0 + Int($1) })
     linkMembers(topology, me)
-    if keyspace.maps.replace(with: topology.maps) { resetFeed() }
+    if keyspace.maps.replace(with: topology.maps) { noteModeChange() }
     shard.store.leases.adopt(topology, own: shard.partitions, now: wall)
     let own = topology.slot(of: me)
     let changed = shard.cluster.routes.adopt(topology, own: own, all: !isSame)

@@ -124,6 +124,12 @@ package struct MapTable: ~Copyable {
     return mode == .cache || mode == .atomic ? UnsafeRawBufferPointer(marked[position]) : name
   }
 
+  /// Whether a key has the mark of a mode that its map no longer has, or lacks the current one.
+  func hides(_ key: KeyRef) -> Bool {
+    let name: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: key.map, count: key.mapCount)
+    return !marked(KeyRef.unmarked(name)).elementsEqual(name)
+  }
+
   /// Gives a store the settings that it enforces, if they have changed.
   mutating func applyPolicies(to store: inout Store) {
     guard exchange(&hasNewPolicies, with: false) else { return }

@@ -108,6 +108,12 @@ extension Core {
     shard.keepRemovals()
   }
 
+  /// A map's keys are now stored under another name, so its readers would wait for writes that cannot come.
+  mutating func noteModeChange() {
+    operations.readers.wakeAll { _ in true }
+    resetFeed()
+  }
+
   /// The partitions that this core has to tell about changed, or a map's mode did: all readers start over.
   mutating func resetFeed() {
     guard operations.feed.isUsed else { return }

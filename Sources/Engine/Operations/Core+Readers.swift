@@ -79,6 +79,9 @@ extension Core {
       return nil
     }
     guard waits else { return result }
+    if shard.isReplicated, !shard.cluster.hasLease, !shard.awaitsLease() {
+      return OperationResult(isShuttingDown ? .goingDown : .pollWithoutMajority)
+    }
     // Without other nodes nobody notes which partitions have changed, unless somebody waits for that.
     if !shard.isReplicated, !operations.feed.isUsed { beginFeed() }
     return wait(operation, for: nil, result, target)
@@ -153,6 +156,16 @@ extension Core {
   mutating func wakeReaders(_ partition: PartitionID) {
     if operations.readers.isWaiting { operations.readers.wakeChanged(in: partition, shard.store) }
     noteChange(of: partition)
+  }
+}
+
+extension Problem {
+  static var pollWithoutMajority: Problem {
+    Problem(.unavailable, "This node can't reach a majority of its cluster, so it sees no changes. Use another node.")
+  }
+
+  static var pollOfChangedMap: Problem {
+    Problem(.unavailable, "The map's mode was changed while the request was waiting. Send it again.")
   }
 }
 

@@ -37,7 +37,7 @@ struct OperationState: ~Copyable {
     var next = min(queue.nextTry, lastWordsDue)
     if let wheel = postponed.deadline { next = min(next, wheel * 1_000_000) }
     if readers.hasWoken || jobs.hasWoken { return 0 }
-    next = min(next, min(jobs.deadline, lines.deadline))
+    next = min(next, min(jobs.deadline, lines.deadline, readers.leaseDeadline))
     if !queue.backlog.isEmpty { next = min(next, queue.backlog.deadline()) }
     if !copyRequests.isEmpty || !readers.awaitingRevision.isEmpty { next = min(next, now + 5_000_000) }
     return next

@@ -65,7 +65,7 @@ extension Core {
       guard case .setMap(let entry)? = try? TopologyCommand(decoding: query.options) else {
         preconditionFailure("the query does not contain a map's settings")
       }
-      if entry.name.withUnsafeBytes({ keyspace.maps.set($0, entry.settings) }) { resetFeed() }
+      if entry.name.withUnsafeBytes({ keyspace.maps.set($0, entry.settings) }) { noteModeChange() }
       keyspace.maps.applyPolicies(to: &shard.store)
     case .metrics(let withDigests): bytes = sampleMetrics(withDigests: withDigests)
     case .groups(let cursor): bytes = GroupScan(from: cursor, &shard).bytes

@@ -54,6 +54,8 @@ struct WaitingReaders: ~Copyable {
   var awaitingRevision: [HeldOperation] = []
   /// They are not tried before this time (monotonic nanoseconds).
   private var nextRevisionCheck: UInt64 = 0
+  /// When the node has been without a lease for too long, and all must be woken (monotonic nanoseconds).
+  var leaseDeadline: UInt64 = .max
   /// The memory of those that wait for a key or a log, or were woken.
   private(set) var bytes: Int = 0
 
