@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import json
+import math
 import os
 import subprocess
 from dataclasses import dataclass
@@ -23,6 +24,26 @@ CONCURRENT = ("get-50-concurrent", "set-50-concurrent")
 PYTHON = [str(machine.ROOT / ".build/venv/bin/python"), str(machine.ROOT / "Clients/python/drivers/bench.py")]
 NODE = ["node", str(machine.ROOT / "Clients/node/drivers/bench.js")]
 ENVIRONMENT = {"PYTHONPATH": str(machine.ROOT / "Clients/python/src"), "NODE_PATH": "/usr/share/nodejs"}
+# Seconds for which one library runs before the other.
+TURN = 0.1
+
+
+class Driver(subprocess.Popen[str]):
+    """A driver's process, which has warmed up."""
+
+    def __init__(self, command: list[str]) -> None:
+        super().__init__(machine.pinned(machine.LOAD_CORE, command), env={**os.environ, **ENVIRONMENT}, text=True,
+                         stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self._read()
+
+    def run(self, seconds: float) -> Any:
+        print(seconds, file=self.stdin, flush=True)
+        return self._read()
+
+    def _read(self) -> Any:
+        if not self.stdout or not (line := self.stdout.readline()):
+            raise RuntimeError(f"the driver failed with status {self.wait()}: {self.args!r}")
+        return json.loads(line)
 
 
 @dataclass(frozen=True)
@@ -35,15 +56,20 @@ class Library:
     last_arguments: list[str]
     targets: dict[str, float]
 
-    def cost(self, options: dict[str, Any], library: str, workload: str, seconds: float) -> float:
-        """Microseconds of the client's CPU time per key."""
-        command = [*self.command, json.dumps(options), library, workload, str(seconds), *self.last_arguments]
-        done = subprocess.run(machine.pinned(machine.LOAD_CORE, command), env={**os.environ, **ENVIRONMENT},
-                              capture_output=True, text=True)
-        if done.returncode != 0:
-            raise RuntimeError(f"the driver of {self.name} failed: {done.stderr[-1000:]}")
-        figures = json.loads(done.stdout)
-        return 1e6 * float(figures["cpu_seconds"]) / max(1, int(figures["operations"]))
+    def costs(self, options: dict[str, Any], libraries: list[str], workload: str, seconds: float) -> list[float]:
+        """Microseconds of CPU time per key for each library.
+
+        They take short turns, because the speed of a virtual machine can halve from one second to the next.
+        """
+        with contextlib.ExitStack() as stack:
+            drivers = [stack.enter_context(Driver(
+                [*self.command, json.dumps(options), library, workload, str(seconds), *self.last_arguments]))
+                for library in libraries]
+            turns = math.ceil(seconds / TURN)
+            runs = [[driver.run(seconds / turns) for driver in drivers] for _ in range(turns + turns // 2)]
+        # V8 compiles again in the first turns, which end differently from the warm-up.
+        return [1e6 * sum(run["cpu_seconds"] for run in own) / max(1, sum(run["operations"] for run in own))
+                for own in zip(*runs[-turns:])]
 
 
 @dataclass(frozen=True)
@@ -67,9 +93,10 @@ class Clients:
                 for workload, target in library.targets.items():
                     ours, theirs = Samples(), Samples()
                     for _ in range(options.rounds):
-                        ours.values.append(library.cost(driver, "kvd", workload, options.seconds))
-                        theirs.values.append(
-                            library.cost(driver, "redis", workload, options.seconds) if has_peer else 0)
+                        costs = library.costs(driver, ["kvd", "redis"] if has_peer else ["kvd"], workload,
+                                              options.seconds)
+                        ours.values.append(costs[0])
+                        theirs.values.append(costs[1] if has_peer else 0)
                     ratio, label = theirs.over(ours), f"{library.name}, {VALUES[values]}: {WORKLOADS[workload]}"
                     result.rows.append([label, *(format_number(each.median) for each in (ours, theirs, ratio))])
                     if has_peer:

@@ -3,6 +3,7 @@
 "use strict";
 
 const { randomBytes } = require("node:crypto");
+const { createInterface } = require("node:readline");
 const { given, clientOptions } = require("./options");
 
 const [library, workload, seconds] = process.argv.slice(3);
@@ -73,23 +74,24 @@ async function task(store) {
   }
 }
 
-/** Returns the number of keys that were read or written. */
+/** Prints the number of keys that were read or written, and the CPU time that this took. */
 async function run(store, maxCalls) {
   [calls, lastCall] = [0, maxCalls];
+  const start = process.cpuUsage();
   await Promise.all(Array.from({ length: tasks }, () => task(store)));
-  return keysPerCall * calls;
+  const { user, system } = process.cpuUsage(start);
+  console.log(JSON.stringify({ operations: keysPerCall * calls, cpu_seconds: (user + system) / 1e6 }));
 }
 
 async function main() {
   const store = await libraries[library]();
   for (const pairs of PAIRS) await store.setMany(pairs);
   await run(store, Math.ceil(WARM_UP / keysPerCall));
-  setTimeout(() => (lastCall = 0), 1000 * seconds);
-  const start = process.cpuUsage();
-  // Infinity is no small integer, so V8 would discard the compiled code.
-  const operations = await run(store, 1e9);
-  const { user, system } = process.cpuUsage(start);
-  console.log(JSON.stringify({ operations, cpu_seconds: (user + system) / 1e6 }));
+  for await (const turn of createInterface({ input: process.stdin })) {
+    setTimeout(() => (lastCall = 0), 1000 * turn);
+    // Infinity is no small integer, so V8 would discard the compiled code.
+    await run(store, 1e9);
+  }
   await store.close();
 }
 

@@ -120,14 +120,13 @@ async def main() -> None:
         await stored
     elif workload.tasks > 1:
         sys.exit("The concurrent workloads use asyncio.")
-    for _ in range(2):
+    for turn in itertools.chain([seconds], sys.stdin):
         began = time.process_time()
         if api != "asyncio":
-            count = run_blocking(workload, float(seconds))
+            count = run_blocking(workload, float(turn))
         else:
-            count = sum(await asyncio.gather(*(run_task(workload, float(seconds)) for _ in range(workload.tasks))))
-        cpu_seconds = time.process_time() - began
-    print(json.dumps({"operations": count, "cpu_seconds": cpu_seconds}))
+            count = sum(await asyncio.gather(*(run_task(workload, float(turn)) for _ in range(workload.tasks))))
+        print(json.dumps({"operations": count, "cpu_seconds": time.process_time() - began}), flush=True)
 
 
 if __name__ == "__main__":
