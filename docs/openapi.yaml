@@ -1526,6 +1526,12 @@ paths:
           schema:
             type: boolean
             default: true
+        - name: Kvd-Keepalive
+          in: header
+          description: Whether an idle stream gets the comment `:keepalive` every second.
+          schema:
+            type: boolean
+            default: false
       responses:
         '200':
           description: The event stream.

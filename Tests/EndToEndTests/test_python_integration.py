@@ -315,6 +315,25 @@ def test_a_replica_is_stale_after_a_suspension_until_it_has_reconnected(connect,
         assert replica == {"k": 1}
 
 
+def test_a_replica_is_stale_if_only_its_own_connection_is_silent(connect, node, space):
+    with Proxy(node) as proxy:
+        replica = connect(proxy.address).map(space).replica()
+        seen = []
+
+        def drop_stream(data):
+            if b"event:" not in data and b":keepalive" not in data:
+                return data
+            seen.append(data)
+            return b"" if len(seen) > 1 else data
+
+        proxy.on_response = drop_stream
+        until(lambda: replica.is_stale, "the replica notices", 15)
+        proxy.restore()
+        proxy.disconnect()
+        node.call("PUT", f"/v1/maps/{space}/k", "1")
+        until(lambda: replica == {"k": 1} and not replica.is_stale, "the replica catches up")
+
+
 def test_the_timeout_of_a_replica_applies_to_its_progress(kv, node, space):
     def slowly(data):
         lasts(0.1)

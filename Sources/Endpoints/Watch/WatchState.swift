@@ -18,6 +18,7 @@ struct WatchState {
   var idleChannels: Roster<WatchChannel> = Roster()
   /// When the next of these are visited (monotonic nanoseconds).
   private var nextSweep: UInt64 = .max
+  var keepalives: Keepalives = Keepalives()
 
   /// Clients that get events at a time, so that other requests are served too.
   private static var clientsPerTurn: Int { Turn.responses }
@@ -31,7 +32,7 @@ struct WatchState {
   /// When a turn is needed (monotonic nanoseconds).
   @inline(__always) var deadline: UInt64 {
     let hasWork: Bool = !ready.isEmpty || !deliveries.isEmpty || !marking.isEmpty || values.hasReleases
-    return hasWork ? 0 : min(nextSweep, catchingUp.deadline)
+    return hasWork ? 0 : min(nextSweep, catchingUp.deadline, keepalives.deadline)
   }
 
   /// Finds or opens the channel of a topic. Returns nil if no subscription reads its keys.
@@ -75,6 +76,7 @@ struct WatchState {
       if !context.state.watches.deliveries.isEmpty { context.turn.budget.exhaust() }
     }
     if context.monotonic >= context.state.watches.nextSweep { sweep(&context) }
+    if context.monotonic >= context.state.watches.keepalives.deadline { Keepalives.send(&context) }
     if context.state.watches.values.hasReleases { LargeValues.release(&context) }
   }
 

@@ -27,6 +27,7 @@ final class WatchTask: HTTPTask, RequestTask {
   /// Until `start`: the starting position, and the events that announce it.
   private var initial: (watch: Watch, events: WatchPiece)?
   private let origin: Origin
+  private let wantsKeepalives: Bool
 
   init(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
     guard context.cluster.permits(.messages) else { throw .needs(.messages) }
@@ -74,6 +75,7 @@ final class WatchTask: HTTPTask, RequestTask {
     }
     origin = from.isEmpty ? .beginning : isFromNow ? .now : isResumed ? .knownMark : .unknownMark
     initial = (watch, chunk)
+    wantsKeepalives = request.head.pointee.field("kvd-keepalive", in: request.bytes)?.asBoolean == true
     super.init(request.entry)
   }
 
@@ -167,6 +169,10 @@ final class WatchTask: HTTPTask, RequestTask {
     channel.members.insert(self)
     context.state.watches.members.insert(self)
     context.state.watches.scheduleSweep(now: now)
+    if wantsKeepalives {
+      context.state.watches.keepalives.insert(self, now: now)
+      stream.rest.append(.keepalive)
+    }
     feed(&context)
   }
 
@@ -174,6 +180,7 @@ final class WatchTask: HTTPTask, RequestTask {
     (isMember, known) = (false, SparseOffsets())
     channel?.members.remove(self)
     context.state.watches.members.remove(self)
+    if wantsKeepalives { context.state.watches.keepalives.remove(self) }
   }
 
   /// Has a member read the logs by itself, from the position before its next chunk.

@@ -353,12 +353,13 @@ class Core:
             return UnknownOutcomeError(f"The write may have been applied. {reason}")
         return ClosedError(reason) if self.is_closed else UnavailableError(f"The call timed out. {reason}".strip())
 
-    def poll(self, kind: Kind, path: str, query: str, deadline: float | None = None) -> Op[Response]:
+    def poll(self, kind: Kind, path: str, query: str, deadline: float | None = None, headers: str = ""
+             ) -> Op[Response]:
         """Sends a long poll or opens an event stream. Without a deadline, it retries until the client is closed."""
         while True:
             try:
                 return (yield from self.call(
-                    Call(kind, "GET", path, query, deadline or monotonic() + 2 * kind.wait + self.timeout)))
+                    Call(kind, "GET", path, query, deadline or monotonic() + 2 * kind.wait + self.timeout, headers)))
             except UnavailableError as error:
                 if deadline or self.is_closed:
                     raise

@@ -23,8 +23,10 @@ from ._types import Duration, Revision, parameter
 
 V = TypeVar("V")
 
-# Nodes send a comment at least every 15 seconds.
-STREAM_SILENCE = 20.0
+# Seconds of silence that end a stream. Nodes send a keepalive at least every 1.5 s, and those before 0.5.0 an empty
+# comment every 15 s.
+STREAM_SILENCE = 3.0
+LEGACY_STREAM_SILENCE = 20.0
 # Seconds for which a stream stays at an address that the client no longer prefers.
 MIN_STAY = 10.0
 # A replica that has not read its stream for this many seconds cannot tell how old the bytes in it are.
@@ -32,6 +34,7 @@ MAX_PAUSE = 3.0
 MAX_REMEMBERED = 10_000
 
 _STREAM = Kind(None, is_event_stream, has_timeout=False, wait=2, is_stream=True)
+_COMMENTS = re.compile(rb"(?::.*\n)+")
 # The usual event: a key without escapes, and a value that is stored as JSON.
 _JSON_PUT = re.compile(r'event: put\ndata: \{"key":"([^"\\]*)","revision":"(\d+)-(\d+)-(\d+)",'
                        r'"type":"application/json","value":(?!")(.*)\}')
@@ -84,6 +87,7 @@ class Watcher(Generic[V]):
         self._opened_at = 0.0
         # Since when it has waited in vain, or None.
         self._silent_since: float | None = None
+        self._has_keepalives = False
         # The keys of parsed changes whose stored bytes may differ from those in the stream.
         self._inexact: list[str] = []
         self._subscription: Subscription | None = None
@@ -104,6 +108,10 @@ class Watcher(Generic[V]):
             return []
         searched = max(0, len(self._buffer) - 1)
         self._buffer += data
+        self._has_keepalives = self._has_keepalives or b":keepalive\n" in data
+        if comments := _COMMENTS.match(self._buffer):
+            searched = 0
+            del self._buffer[:comments.end()]
         end = self._buffer.rfind(b"\n\n", searched)
         if end < 0:
             return []
@@ -124,7 +132,8 @@ class Watcher(Generic[V]):
             return b""
         since = self._silent_since = self._silent_since or now
         data: bytes | Failure = yield Read(subscription, WATCH_INTERVAL)
-        if data == b"" and (monitor.is_lost(address, since) or monotonic() > since + STREAM_SILENCE):
+        limit = STREAM_SILENCE if self._has_keepalives and self.is_current else LEGACY_STREAM_SILENCE
+        if data == b"" and (monitor.is_lost(address, since) or monotonic() > since + limit):
             data = Failure(TIMED_OUT, True)
         if isinstance(data, Failure):
             if data.was_sent and not self._core.is_closed:
@@ -156,10 +165,10 @@ class Watcher(Generic[V]):
             yield backoff(self._failures)
         self._failures += 1
         query = self._query + parameter("from", self._cursor)
-        response = check((yield from self._core.poll(_STREAM, "/v1/watch", query, deadline)))
+        response = check((yield from self._core.poll(_STREAM, "/v1/watch", query, deadline, "Kvd-Keepalive: true\r\n")))
         if not response.subscription:
             raise UnavailableError("The response is not an event stream. A proxy may be buffering it.")
-        self._opened_at, self._silent_since = monotonic(), None
+        self._opened_at, self._silent_since, self._has_keepalives = monotonic(), None, False
         return response.subscription
 
     def _parse(self, block: str) -> Change[V] | Gap | Mark | None:
