@@ -418,8 +418,10 @@ struct UringBackend: ~Copyable {
     slot.pointee.flags.insert(.closing)
     common.events.retract(slot)
     guard slot.pointee.inFlight > 0 else { return submitClose(slot, UInt32(socket.index)) }
-    let entry = entry()
-    io_uring_prep_cancel_fd(entry, slot.pointee.descriptor, IORING_ASYNC_CANCEL_ALL)
-    entry.pointee.user_data = UserData(.ignored, 0).rawValue
+    // Cancelling by descriptor would search the operations of all sockets.
+    let (flags, index): (SlotFlags, UInt32) = (slot.pointee.flags, UInt32(socket.index))
+    if flags.contains(.receiving) { cancelReceive(slot, index) }
+    if flags.contains(.sending) { submitCancel(userData(.send, slot, index)) }
+    if flags.contains(.connecting) { submitCancel(userData(.connect, slot, index)) }
   }
 }

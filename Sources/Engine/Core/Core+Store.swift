@@ -69,7 +69,10 @@ extension Core {
       connections, now: monotonicMilliseconds, includesAllStreams: pressure.isEmergency)
     let victims: [ConnectionID] = eviction.victims(
       toFree: 2 * pressure.excess / shard.coreCount, allowance: allowance / shard.coreCount)
-    for id in victims { if let connection = connections.find(id) { shed(connection, .outOfHeadroom) } }
+    // The next sample continues with the others. In an emergency, the bound matters more than latency.
+    for id in victims.prefix(pressure.isEmergency ? victims.count : 4 * Turn.responses) {
+      if let connection = connections.find(id) { shed(connection, .outOfHeadroom) }
+    }
   }
 
   /// The level that `relieve` was last given.
