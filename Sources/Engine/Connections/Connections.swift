@@ -28,6 +28,7 @@ package struct Connections: ~Copyable {
   var largeSends: ArraySlice<ConnectionID> = []
   /// Whether any of these may be in use.
   var hasTurnsDue: Bool = false
+  var uploads: UploadLine = UploadLine()
   /// What pipelines and batches may have in flight.
   package var bursts: BurstLimit = BurstLimit()
   /// The rates at which clients send idempotency keys.
@@ -77,7 +78,7 @@ package struct Connections: ~Copyable {
   }
 
   /// When the requests that wait for memory need a turn (monotonic nanoseconds).
-  @inline(__always) var queueDeadline: UInt64 { min(memory.deadline, pipelines.deadline) }
+  @inline(__always) var queueDeadline: UInt64 { min(memory.deadline, pipelines.deadline, uploads.deadline) }
 
   /// When any connection next needs a turn (monotonic nanoseconds).
   var deadline: UInt64 {

@@ -232,7 +232,7 @@ extension Core {
     return peer.pointee.isGreeted ? max(limits.frame, 17 << 20) : CloseFrame.maximumCount
   }
 
-  /// Takes one whole frame; false when a request stopped in the middle.
+  /// Takes one whole frame; false when a request stopped in the middle, or has to wait.
   @inline(__always)
   private mutating func receive(
     _ frame: FrameView, _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>
@@ -259,10 +259,7 @@ extension Core {
       refuse(connection, .malformed)
       return true
     }
-    if frame.isLong {
-      beginLongValue(frame, connection, peer)
-      return true
-    }
+    if frame.isLong { return beginLongValue(frame, connection, peer) }
     peer.pointee.resumeOffset = FrameLayout.headCount
     peer.pointee.resumeIndex = 0
     return receiveRequest(frame, connection, peer)

@@ -6,36 +6,43 @@ import Wire
 // fits.
 extension Core {
   /// Starts to receive the value behind a verified frame. A put that can't succeed is answered when its value has gone
-  /// by, since the connection's other requests shall not suffer for it.
+  /// by, since the connection's other requests shall not suffer for it. Returns false if the frame waits for eviction.
   mutating func beginLongValue(
     _ frame: FrameView, _ connection: UnsafeMutablePointer<Connection>, _ peer: UnsafeMutablePointer<PeerState>
-  ) {
+  ) -> Bool {
     runBatch()
-    let record = OperationView(frame.base + FrameLayout.headCount).record
-    let count = record.length - record.valueStart
-    guard count <= limits.value else { return refuse(connection, .tooLong) }
-    let copy = UnsafeMutableRawPointer.allocate(byteCount: frame.length, alignment: 16)
-    copy.copyMemory(from: frame.base, byteCount: frame.length)
-    let long = UnsafeMutablePointer<LongValue>.allocate(capacity: 1)
-    long.initialize(to: LongValue(frame: copy, staged: nil, problem: nil, remaining: count, started: monotonic))
+    let view = OperationView(frame.base + FrameLayout.headCount)
+    let count = view.record.length - view.record.valueStart
+    guard count <= limits.value else {
+      refuse(connection, .tooLong)
+      return true
+    }
+    var (staged, collected, problem): (StagedValue?, UnsafeMutableRawBufferPointer?, Problem?)
     do {
-      let view = OperationView(copy + FrameLayout.headCount)
       let operation = frames.operations  // the batch is empty, so its first slot is free to try the operation out
       try keyspace.decodeKey(view, view.record, valueCount: 0, keepsKey: frame.isForwarded, into: operation, shard)
       try connections.access.check(
         operation.pointee.kind, view.record.map, connection, peer, key: view.record.key, body: nil)
       if view.operation == .put {
-        long.pointee.staged = try stage(view, operation, count)
+        guard !connections.mustWait(connection, toStore: count, &shard) else { return false }
+        staged = try stage(view, operation, count)
       }
-      if long.pointee.staged == nil {
+      if staged == nil {
         let extra = view.operation == .restoreLog ? LogPiece.maximumExtra : 0
-        long.pointee.collected = try collect(count, atMost: limits.editedValue + extra)
+        collected = try collect(count, atMost: limits.editedValue + extra)
       }
     } catch {
-      long.pointee.problem = error
+      problem = error
     }
+    let copy = UnsafeMutableRawPointer.allocate(byteCount: frame.length, alignment: 16)
+    copy.copyMemory(from: frame.base, byteCount: frame.length)
+    let long = UnsafeMutablePointer<LongValue>.allocate(capacity: 1)
+    long.initialize(
+      to: LongValue(
+        frame: copy, staged: staged, collected: collected, problem: problem, remaining: count, started: monotonic))
     peer.pointee.long = long
     if count == 0 { finishLongValue(connection, peer, long) }
+    return true
   }
 
   private mutating func stage(

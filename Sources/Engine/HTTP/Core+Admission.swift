@@ -30,6 +30,7 @@ extension Core {
   @inline(never)
   mutating func resumeQueued() {
     while connections.resumeNextPipeline(now: monotonic) { resumeBlocked() }
+    if connections.advanceUploads(&shard) { resumeBlocked() }
     while let (owner, pool, isLate) = connections.memory.takeNext(now: monotonicMilliseconds) {
       if isLate { shard.metrics.count(.overloaded) }
       switch owner {

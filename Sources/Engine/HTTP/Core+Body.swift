@@ -6,15 +6,16 @@ import Wire
 extension Core {
   /// Starts to receive a body: checks first what can be checked from the head alone, so that a client hears of a fault
   /// before it has sent megabytes (and instead of `100 Continue`). Returns how many of the `count` bytes behind the
-  /// head it took.
+  /// head it took; nil if the request waits for eviction.
   mutating func beginBody(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>,
     _ count: Int
-  ) -> Int {
+  ) -> Int? {
     runBatch()
     let plan: BodyPlan
     do {
-      plan = try planBody(connection, head, bytes)
+      guard let planned: BodyPlan = try planBody(connection, head, bytes) else { return nil }
+      plan = planned
     } catch {
       let path = UnsafeRawBufferPointer(
         start: bytes + Int(head.pointee.path.offset), count: Int(head.pointee.path.count))
@@ -186,7 +187,7 @@ extension Core {
 
   private mutating func planBody(
     _ connection: UnsafeMutablePointer<Connection>, _ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>
-  ) throws(Problem) -> BodyPlan {
+  ) throws(Problem) -> BodyPlan? {
     let path = UnsafeRawBufferPointer(start: bytes + Int(head.pointee.path.offset), count: Int(head.pointee.path.count))
     if connections.access.mustCheck(connection, head),
       let problem = connections.access.refusal(
@@ -204,6 +205,7 @@ extension Core {
       else {
         return BodyPlan(staged: nil, limit: limit)
       }
+      guard !connections.mustWait(connection, toStore: head.pointee.contentLength, &shard) else { return nil }
       do {
         let staged = try shard.store.stage(
           operation.pointee.key, valueCapacity: head.pointee.chunked ? limits.stagedBody : head.pointee.contentLength,

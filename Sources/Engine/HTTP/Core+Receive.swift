@@ -155,6 +155,9 @@ extension Core {
           connections.block(connection, &shard)
           break
         }
+        if resource.isReport, shard.turn.inputBudget.isSpent, connections.park(connection, unparsed: .max, shard) {
+          break
+        }
       }
       if connection.pointee.mobility != .pinned, requests.head.pointee.isHeavy(bytes + used),
         connections.mustLeave(connection, &shard)
@@ -175,7 +178,8 @@ extension Core {
         if connections.mustWait(connection, requests.head, bytes + used, count &- used, endpointTable, &shard) {
           return used
         }
-        used = used &+ headCount &+ beginBody(connection, requests.head, bytes + used, rest)
+        guard let taken: Int = beginBody(connection, requests.head, bytes + used, rest) else { return used }
+        used = used &+ headCount &+ taken
         if connection.pointee.isLast { return count }
         if connection.pointee.body != nil { return used }
         if connection.pointee.isQueued { break }

@@ -19,6 +19,12 @@ enum Resource {
   @inline(always)
   var isKey: Bool { if case .key = self { true } else { false } }
 
+  /// Whether a short request for it takes much work, so that it has to wait for a turn with budget.
+  var isReport: Bool {
+    guard case .endpoint(let endpoint) = self else { return false }
+    return [.status, .metrics, .list].contains(endpoint.pointee.route)
+  }
+
   /// Whether it reads or writes data, and so depends on the cluster's gate.
   var concernsKeys: Bool {
     switch self {

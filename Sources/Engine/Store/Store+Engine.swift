@@ -30,7 +30,7 @@ extension Store {
   /// Why a value of so many bytes cannot be received. A replicated cache frees evicted records a moment later, so its
   /// refusal is retriable unless the value is too large for that.
   func refusal(_ error: StoreError, staging bytes: Int) -> Problem {
-    let isTransient = error == .full && isReplicated && isEvicting && PageAllocator.pages(bytes) < sharePages / 8
+    let isTransient = error == .full && isReplicated && isEvicting && PageAllocator.pages(bytes) < largestEvictingValue
     return isTransient ? .makingRoom : Problem(error)
   }
 }

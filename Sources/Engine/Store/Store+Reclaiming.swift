@@ -5,7 +5,7 @@ import Wire
 extension Store {
   /// Frees memory until `count` more pages fit: expires what is due, then evicts or cleans. The work is bounded by what
   /// is asked for. False if it did not suffice.
-  mutating func makeRoom(_ count: Int, for claim: Claim = .write, time: UInt64) -> Bool {
+  mutating func makeRoom(_ count: Int, for claim: Claim = .write, mayEvictAhead: Bool = true, time: UInt64) -> Bool {
     requestedPages = max(count, requestedPages - requestedPages >> 6)
     if !fits(count, for: claim) { extendQuota(by: count, for: claim) }
     if fits(count, for: claim) { return true }
@@ -26,7 +26,7 @@ extension Store {
       var left = (claim == .write ? 1 << 18 : 4 << 20) + 8 * count << PageAllocator.pageShift
       while left > 0 && !fits(count, for: claim) && mayReclaim(time) { left -= reclaim(time: time) }
       // What goes is free once a majority has heard of it.
-      if !fits(count, for: claim) { evictAhead(count << PageAllocator.pageShift, time: time) }
+      if !fits(count, for: claim), mayEvictAhead { evictAhead(count << PageAllocator.pageShift, time: time) }
       yieldIndexes(until: count, for: claim)
       if !isEvicting { loseIndexes(until: count, for: claim) }
     }
@@ -112,7 +112,7 @@ extension Store {
   /// What `evictionBound` limits: the records that are not on their way out, and their indexes.
   @inline(__always)
   private var keptBytes: Int {
-    let overheadPages: Int = indexPages &+ ordered.pages &+ hand.historyPages &+ chargedPages
+    let overheadPages: Int = indexPages &+ ordered.pages &+ hand.historyPages &+ chargedPages &+ gatheredPages
     return liveBytes &- victimBytes &+ overheadPages &<< PageAllocator.pageShift &+ 10 &* count
   }
 

@@ -90,7 +90,10 @@ extension Store {
   private mutating func takeExtent(_ count: Int, for claim: Claim, time: UInt64) throws(StoreError) -> Int {
     // What the previous overwrite has replaced may be freed only a moment after its response.
     let freedSoon = claim == .replacement || claim == .adjustment ? min(count, replacedPages) : 0
-    guard makeRoom(count - freedSoon, for: claim, time: time), let page = pages.allocateExtent(count) else {
+    let isRetried: Bool = claim != .write || count < largestEvictingValue
+    guard makeRoom(count - freedSoon, for: claim, mayEvictAhead: isRetried, time: time),
+      let page = pages.allocateExtent(count)
+    else {
       throw .full
     }
     stagedPages += count

@@ -189,6 +189,8 @@ package struct Store: ~Copyable {
   var borrowedPages = 0
   /// Memory outside the store that counts against its limit; see `charge`.
   var chargedPages = 0
+  /// Free pages that are kept for a large value; see `gather`.
+  var gatheredPages: Int = 0
   /// Pages of segments that only pins keep alive.
   var pinnedDeadPages = 0
 
@@ -419,7 +421,9 @@ package struct Store: ~Copyable {
   package var usedBytes: Int { countedPages << PageAllocator.pageShift }
 
   /// Pages that count against this core's limit, whosever they are.
-  @inline(__always) var countedPages: Int { pages.usedPages &- lentPages &+ borrowedPages &+ chargedPages }
+  @inline(__always) var countedPages: Int {
+    pages.usedPages &- lentPages &+ borrowedPages &+ chargedPages &+ gatheredPages
+  }
 
   /// A 2-MiB area of the region (bytes from the base) that went out of use: the reactor may give it back to the kernel
   /// before it calls anything else here. Nil when a bounded search found none.
