@@ -24,11 +24,13 @@ extension Endpoint {
 
   fileprivate static let maps = Endpoint(path: "v1/maps", route: .status, concernsKeys: true) {
     (core, request) throws(Problem) in
+    try core.admitLongRequest()
     try CatalogTask(.maps, request, &core).start(&core)
   }
 
   fileprivate static let logs = Endpoint(path: "v1/logs", route: .status, concernsKeys: true) {
     (core, request) throws(Problem) in
+    try core.admitLongRequest()
     try CatalogTask(.logs, request, &core).start(&core)
   }
 

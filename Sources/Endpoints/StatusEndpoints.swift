@@ -89,6 +89,8 @@ extension Endpoint {
         key: UnsafeRawBufferPointer(rebasing: buffer[map.count...]))
     } else if !map.isEmpty {
       throw Problem(.invalid, "map requires key.")
+    } else {
+      try core.admitLongRequest()
     }
     core.respond(request.entry, json: try core.report.ringText(whole))
   }

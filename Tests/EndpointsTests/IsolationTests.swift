@@ -22,6 +22,21 @@ struct IsolationTests {
     node.checkAtRest()
   }
 
+  @Test("reports for many clients take turns, and delay neither keys nor probes")
+  func reports() {
+    let node = TestNode(cores: 1)
+    let clients = ["/v1/cluster", "/v1/ring", "/v1/ring", "/v1/ring", "/k", "/livez"].map { target in
+      let client = node.connect()
+      client.send(request("GET", target))
+      return client
+    }
+    for _ in 0..<2 { node.turn(0) }
+    #expect(clients.dropFirst().map { $0.takeAnswers().count } == [0, 0, 0, 1, 1])
+    node.settle()
+    #expect(clients.prefix(4).map { $0.takeAnswers().count } == [1, 1, 1, 1])
+    node.checkAtRest()
+  }
+
   @Test("an edit whose timeout passes behind other edits is not applied")
   func timeoutInBacklog() {
     let node = TestNode(cores: 1)

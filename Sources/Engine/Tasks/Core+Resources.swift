@@ -68,7 +68,7 @@ extension Core {
       // A batch has a more helpful message of its own, and is charged by its size.
       if endpoint.route != .batch {
         try head.pointee.refuseConditions()
-        shard.turn.inputBudget.charge(TurnBudget.reportCost)
+        shard.turn.inputBudget.charge(endpoint.isEventStream ? 16 * TurnBudget.stepCost : TurnBudget.reportCost)
       }
       try endpoint.serve(&self, Endpoint.Request(head: head, bytes: bytes, body: body, entry: entry))
     case .map(let name):
