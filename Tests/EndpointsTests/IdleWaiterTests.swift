@@ -123,19 +123,54 @@ struct IdleWaiterTests {
     #expect(watcher.text.contains("changed"))
   }
 
+  @Test("a watcher that asks for keepalives gets one each second, while its node has a lease")
+  func keepalives() {
+    let cluster = Self.cluster()
+    let (eager, plain) = (cluster.nodes[0].connect(), Self.send(cluster.nodes[0], "GET", "/v1/watch?map=m"))
+    eager.send(request("GET", "/v1/watch?map=m", "Kvd-Keepalive: true"))
+    func count(_ client: TestClient) -> Int { client.text.split(separator: "\n").count { $0 == ":keepalive" } }
+    cluster.advance(4_500)
+    #expect(count(eager) == 5 && count(plain) == 0)
+    cluster.nodes[0].lease = cluster.nodes[0].cores[0].monotonic
+    cluster.advance(3_000)
+    #expect(count(eager) == 5)
+  }
+
+  @Test("a linearizable poll waits for a change or its deadline", arguments: [0, 1])
+  func linearizablePoll(node: Int) {
+    let cluster = Self.cluster()
+    let readers = ["changed", "same"].map { Self.send(cluster.nodes[node], "GET", "/\($0)?wait=3s&read=linearizable") }
+    cluster.advance(2_000)
+    _ = Self.send(cluster.nodes[0], "PUT", "/changed", body: "v")
+    cluster.advance(100)
+    #expect(readers.map { $0.takeAnswers().map(\.status) } == [[200], []])
+    cluster.advance(1_200)
+    #expect(readers[1].takeAnswers().map(\.status) == [404])
+  }
+
+  @Test("a linearizable poll does not report that nothing has changed unless a majority confirms its owner")
+  func unconfirmedPoll() {
+    let cluster = Self.cluster()
+    let reader = Self.send(cluster.nodes[0], "GET", "/k?wait=1s&read=linearizable")
+    cluster.advance(100)
+    for other in [1, 2] { cluster.hold(0, other) }
+    cluster.advance(7_000)
+    #expect(reader.takeAnswers().map { $0.status >= 503 } == [true])
+  }
+
   @Test("a poll of a key outlasts an election, but ends with 503 on a node that stays cut off")
   func pollWithoutLease() {
     let cluster = Self.cluster()
-    let reader = Self.send(cluster.nodes[1], "GET", "/k?wait=1h")
+    let reader = Self.send(cluster.nodes[0], "GET", "/k?wait=1h")
     cluster.advance(100)
-    cluster.nodes[1].lease = 0
+    cluster.nodes[0].lease = 0
     cluster.advance(2_000)
-    cluster.nodes[1].lease = .max
+    cluster.nodes[0].lease = .max
     cluster.advance(10_000)
     #expect(reader.takeAnswers().isEmpty)
-    cluster.nodes[1].lease = cluster.nodes[1].cores[0].monotonic
+    cluster.nodes[0].lease = cluster.nodes[0].cores[0].monotonic
     cluster.advance(6_000)
-    let latecomer = Self.send(cluster.nodes[1], "GET", "/k?wait=1h")
+    let latecomer = Self.send(cluster.nodes[0], "GET", "/k?wait=1h")
     cluster.advance(10)
     #expect([reader, latecomer].flatMap { $0.takeAnswers().map(\.status) } == [503, 503])
   }

@@ -225,6 +225,10 @@ extension Core {
         give(answer, OperationResult(shard.noLease))
         continue
       }
+      if answer.needsConfirmation, answer.reason == .message, shard.isReplicated {
+        confirmUnchanged(answer)
+        continue
+      }
       if answer.reason == .owner || answer.reason == .message || answer.reason == .worker {
         give(answer, answer.result)
         continue

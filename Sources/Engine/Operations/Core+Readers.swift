@@ -70,9 +70,10 @@ extension Core {
     let isUnchanged: Bool =
       result.status == .notModified || result.status == .notFound && operation.pointee.options.ifNoneMatch.isEmpty
     let waits: Bool = isUnchanged && operation.pointee.options.timeout > 0
-    // A parked result ends the poll, so uncommitted writes of other keys must not park it.
+    // A parked result ends the poll, so uncommitted writes of other keys must not park it. A linearizable poll is
+    // confirmed at its end.
     let isCommitted: Bool =
-      waits && operation.pointee.options.readLevel == .committed
+      waits && operation.pointee.options.readLevel != .local
       && (result.status == .notModified || !shard.store.hasUncommittedChange(of: operation.pointee.key))
     if shard.isReplicated, !isCommitted, mustPark(result, operation) {
       park(result, operation, target(&self))
@@ -143,12 +144,30 @@ extension Core {
     let token = operations.postponed.add(
       target(&self), .message, operation.pointee.kind, partition, deadline: monotonicMilliseconds + time,
       now: monotonicMilliseconds, result: result)
+    if kept.kind.readsOneKey, kept.options.readLevel == .linearizable {
+      operations.postponed.requireConfirmation(token)
+    }
     let bytes = withUnsafePointer(to: kept) { RequestForm($0).copy() }
     let reader = HeldOperation(
       token: token, partition: partition, isRelayed: operation.pointee.isRelayed, bytes: bytes, wait: .message)
     operations.addReader(reader, key: revision == nil ? operation.pointee.key.hash : nil, shard.store)
     if revision != nil { replicator.touch(shard.part(partition)) }
     return nil
+  }
+
+  /// Reports that a linearizable poll has seen no change, once a majority has confirmed that this node is the owner.
+  mutating func confirmUnchanged(_ poll: PostponedOperation) {
+    guard replicator.activeOwner(shard.part(poll.partition)) != nil else {
+      return give(poll, OperationResult(.ownerMovedRead))
+    }
+    guard !replicator.mayShow(.none, in: poll.partition, needsRound: true, &shard) else {
+      return give(poll, poll.result)
+    }
+    let token: WaitToken = operations.postponed.add(
+      poll.target, .read, poll.kind, poll.partition, deadline: monotonicMilliseconds + UInt64(limits.writeTimeout),
+      now: monotonicMilliseconds, result: poll.result)
+    shard.free(poll)
+    replicator.notifyReader(token, .none, in: poll.partition, needsRound: true, mayRepeat: false, &shard)
   }
 
   /// A partition has messages that nobody can take back any more: those who wait for some look again.

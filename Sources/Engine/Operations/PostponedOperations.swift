@@ -63,6 +63,8 @@ package struct PostponedOperation {
   fileprivate(set) var isPlain = false
   /// It was relayed, and waits at the owner for a change or a worker.
   fileprivate(set) var isRelayedPoll = false
+  /// It is a linearizable poll, whose result a majority has yet to confirm.
+  fileprivate(set) var needsConfirmation: Bool = false
   /// Its client has given a `timeout`, which is never extended.
   fileprivate var hasFixedDeadline: Bool = false
   fileprivate var generation: UInt32
@@ -224,6 +226,10 @@ struct PostponedOperations: ~Copyable {
   /// Notes that a relayed operation may wait at its owner for a change or a worker.
   mutating func markRelayedPoll(_ token: WaitToken) {
     if find(token) != nil { entries[token.index].isRelayedPoll = true }
+  }
+
+  mutating func requireConfirmation(_ token: WaitToken) {
+    if find(token) != nil { entries[token.index].needsConfirmation = true }
   }
 
   /// Gives an entry the position of the removed one that it continues.
