@@ -5,6 +5,7 @@ import json
 import pytest
 
 from node import BINARY, until
+from pipelines import put_all
 from timing import within
 from zones import Writers, spread, start_in_zones, until_settled
 
@@ -87,6 +88,16 @@ def test_two_zones_are_not_overfilled_with_the_copies_of_the_third(cluster, evic
     assert spread(cluster, nodes[0]) == {(1, 1, 1)} and 507 not in writers.retries
     assert writers.lost(nodes[0]) == [] and within(writers.longest, FAILOVER)
     assert {nodes[0].call("HEAD", key).status for key in keys} == {200}
+
+
+@extended
+@pytest.mark.timeout(300)
+def test_a_full_cache_without_writes_evicts_for_the_copies_of_a_node_that_has_left(cluster):
+    nodes = start_in_zones(cluster, "aabbcc", "--evict", "lru", memory="32MiB")
+    put_all(nodes[0], [f"/k{number}" for number in range(35_000)], bytes(2000))
+    nodes.pop(2).process.terminate()
+    until_settled(cluster, nodes)
+    assert spread(cluster, nodes[0]) == {(1, 1, 1)}
 
 
 @extended

@@ -228,6 +228,11 @@ extension Replicator {
     if !shard.store.isEvicting {
       if shard.store.isShort { shard.noteFull(shard.cluster.node) }
       for case let peer? in state.peers where peer.pointee.isShort { shard.noteFull(peer.pointee.node) }
+    } else {
+      // Copies that a full member has refused must complete even if no write asks for room.
+      for case let peer? in state.peers where peer.pointee.isShort && peer.pointee.fullUntil > shard.monotonic {
+        shard.store.evictForCopy(time: shard.wall)
+      }
     }
     tickCaches(&shard)
     state.retained.remove { shard.hasReached($0) }

@@ -57,7 +57,8 @@ extension Replicator {
     let last = shard.store.nextOffset(of: id).previous
     state[part].appended(upTo: last)
     // Results go first, so that any follower with a record also has its result.
-    let lacksResults: Bool = state.withNewResults.contains(part) && !sendResults(part, id, owner.pointee.epoch, &shard, &results)
+    let lacksResults: Bool =
+      state.withNewResults.contains(part) && !sendResults(part, id, owner.pointee.epoch, &shard, &results)
     if hasNews || !owner.pointee.awaitsOthers {
       settle(part, &shard)
       if owner.pointee.owesCommit { sendCommitSoon(part, &shard) }
