@@ -152,10 +152,13 @@ struct IdleWaiterTests {
   func unconfirmedPoll() {
     let cluster = Self.cluster()
     let reader = Self.send(cluster.nodes[0], "GET", "/k?wait=1s&read=linearizable")
-    cluster.advance(100)
+    cluster.advance(900)
     for other in [1, 2] { cluster.hold(0, other) }
-    cluster.advance(7_000)
-    #expect(reader.takeAnswers().map { $0.status >= 503 } == [true])
+    cluster.advance(300)
+    #expect(reader.takeAnswers().isEmpty)
+    for other in [1, 2] { cluster.hold(0, other, false) }
+    cluster.advance(100)
+    #expect(reader.takeAnswers().map(\.status) == [404])
   }
 
   @Test("a poll of a key outlasts an election, but ends with 503 on a node that stays cut off")

@@ -25,15 +25,15 @@ struct IsolationTests {
   @Test("reports for many clients take turns, and delay neither keys nor probes")
   func reports() {
     let node = TestNode(cores: 1)
-    let clients = ["/v1/cluster", "/v1/ring", "/v1/ring", "/v1/ring", "/k", "/livez"].map { target in
+    let clients = (Array(repeating: "/v1/ring", count: 10) + ["/k", "/livez"]).map { target in
       let client = node.connect()
       client.send(request("GET", target))
       return client
     }
     for _ in 0..<2 { node.turn(0) }
-    #expect(clients.dropFirst().map { $0.takeAnswers().count } == [0, 0, 0, 1, 1])
+    #expect(clients.dropFirst(2).map { $0.takeAnswers().count } == Array(repeating: 0, count: 8) + [1, 1])
     node.settle()
-    #expect(clients.prefix(4).map { $0.takeAnswers().count } == [1, 1, 1, 1])
+    #expect(clients.prefix(10).allSatisfy { $0.takeAnswers().map(\.status) == [200] })
     node.checkAtRest()
   }
 

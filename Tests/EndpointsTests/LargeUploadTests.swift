@@ -19,13 +19,21 @@ struct LargeUploadTests {
 
   private var evicted: Int { Int(node.cores[0].shard.store.evictedTotal) }
 
+  /// Sends the head and the body of a put separately, as a socket delivers them.
+  private func upload(_ target: String) -> TestClient {
+    let (client, bytes) = (node.connect(), request("PUT", target, [], value))
+    client.send(bytes[..<1_000])
+    client.send(bytes[1_000...])
+    return client
+  }
+
   @Test("evicts little in each turn, and is then stored", arguments: [false, true])
   func slices(inFrames: Bool) {
     if inFrames {
       let client = FrameClient(node)
       client.client.send(client.long("large", value))
     } else {
-      node.connect().send(request("PUT", "/large", [], value))
+      _ = upload("/large")
     }
     let steps = (0..<300).map { _ in
       let before = evicted
@@ -40,9 +48,7 @@ struct LargeUploadTests {
 
   @Test("keeps no memory after its client has gone, and the next one proceeds")
   func abandoned() {
-    let (first, second) = (node.connect(), node.connect())
-    first.send(request("PUT", "/first", [], value))
-    second.send(request("PUT", "/second", [], value))
+    let (first, second) = (upload("/first"), upload("/second"))
     for _ in 0..<5 { node.turn(0) }
     let gathered = node.cores[0].shard.store.gatheredPages
     first.reset()
