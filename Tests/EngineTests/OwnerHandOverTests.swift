@@ -25,6 +25,15 @@ struct OwnerHandOverTests {
     return entry
   }
 
+  @Test("w=2 of three copies needs a majority of a moving partition, even if its entry lists a stand-in")
+  func concernBesideStandIn() {
+    var entry = entry()
+    entry.replicas = [1, 0, 2, 3]
+    var owner = Owner(0, entry, committed: .none, now: 0)
+    owner.limitWanted(to: 3)
+    #expect([3, 4].map { owner.nodes(WriteConcern(rawValue: 2), factor: $0) } == [2, 3])
+  }
+
   /// Brings a follower with an empty log in step with an owner whose log is empty.
   private func open(_ owner: inout Owner, _ slot: MemberSlot) {
     let index = owner.index(of: slot)!

@@ -111,6 +111,9 @@ package struct Owner: Sendable {
     hasAskedForSuccessor = false
   }
 
+  /// An entry lists members that are down beside their stand-ins, so its replicas may outnumber the configured copies.
+  mutating func limitWanted(to copies: Int) { wanted = min(wanted, UInt8(clamping: copies)) }
+
   /// Sends records to these nodes and no others.
   package mutating func setFollowers(_ slots: SlotList, now: UInt64) {
     followers.removeAll { !slots.contains($0.slot) }

@@ -91,6 +91,7 @@ extension Replicator {
     let change = state[part].adopt(entry, slot: slot, state.around, now: shard.monotonic) {
       deposed.append($0)
     }
+    state[part].owner?.limitWanted(to: state.copies)
     if change.resetsLog {
       shard.store.reset(id)
     }
