@@ -4,6 +4,7 @@ import asyncio
 import os
 import re
 import signal
+import socket
 import ssl
 import struct
 import subprocess
@@ -226,6 +227,42 @@ def test_an_interrupted_call_leaves_no_response_behind(proxy, space, error):
         interrupted.set()
         assert values.get("b") == "second"
     signal.signal(signal.SIGUSR1, previous)
+
+
+@pytest.mark.parametrize("place", [(socket, "create_connection"), (Parser, "feed")], ids=["connecting", "parsing"])
+def test_the_timeout_of_a_signal_handler_is_not_taken_for_a_failed_node(node, space, monkeypatch, place):
+    def interrupt(*_):
+        monkeypatch.undo()
+        raise TimeoutError("of the application")
+
+    with kvd.Client(address(node)) as kv:
+        monkeypatch.setattr(*place, interrupt)
+        with pytest.raises(TimeoutError, match="of the application"):
+            kv.map(space).get("k")
+        assert kv.map(space).get("k") is None
+
+
+def test_a_signal_handler_can_use_a_client_that_is_connecting(proxy, space):
+    signals = [signal.SIGUSR1]
+
+    def interrupt(data):
+        if signals:
+            signal.pthread_kill(threading.main_thread().ident, signals.pop())
+            is_handling.wait(10)
+        return data
+
+    def handle(*_):
+        is_handling.set()
+        values.set("k", "from the handler")
+
+    is_handling, proxy.on_response = threading.Event(), interrupt
+    previous = signal.signal(signal.SIGUSR1, handle)
+    try:
+        with kvd.Client(proxy.address) as kv:
+            values = kv.map(space)
+            assert values.get("k") == "from the handler"
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
 
 
 @pytest.mark.extended

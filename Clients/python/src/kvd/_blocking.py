@@ -288,6 +288,7 @@ class BlockingRuntime:
                 if not self._give_back(finished, scope):
                     finished.close()
         except OSError as error:
+            Interruption.check(error)
             reason = str(error) or type(error).__name__
             was_expected = connection and connection.parser.is_closing or (scope or self._root).cancelled.is_set()
             if not was_expected:
@@ -322,6 +323,7 @@ class BlockingRuntime:
         except SilenceError:
             return b""
         except OSError as error:
+            Interruption.check(error)
             return Failure(str(error), not (scope or self._root).cancelled.is_set())
 
     def _borrow(self, address: Address, now: float) -> Connection | None:

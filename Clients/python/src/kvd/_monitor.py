@@ -26,6 +26,8 @@ VIEW_INTERVAL = 10.0
 # After the topology has changed, connections through a load balancer or a name are replaced with this many views.
 # That spreads them over nodes that have restarted.
 RESPREADS = 3
+# Calls that may connect at once. One is not enough, since a signal handler can interrupt it to make another.
+CONNECTING_CALLS = 2
 
 
 def _parse(response: Response, member: str) -> dict[str, Any] | None:
@@ -62,8 +64,8 @@ class Monitor:
 
     def after_fork(self) -> None:
         self._waiters = Waiters()
-        # The deadline of the call that is connecting. The others wait for it.
-        self._connecting_until = 0.0
+        # The deadlines of the calls that are connecting. The others wait for them.
+        self._connecting_until = [0.0] * CONNECTING_CALLS
 
     def forget_cluster(self) -> None:
         self._ring.clear()
@@ -75,15 +77,17 @@ class Monitor:
     def connect(self, deadline: float, is_closed: Callable[[], bool]) -> Op[None]:
         """Returns when the client is ready or closed, or at the deadline."""
         while not self.is_ready and not is_closed() and (now := monotonic()) < deadline:
-            if now < self._connecting_until:
-                yield from self._waiters.wait(min(deadline, self._connecting_until + TICK) - now,
-                                              lambda: self.is_ready or not self._connecting_until)
+            slots = self._connecting_until
+            slot = min(range(CONNECTING_CALLS), key=slots.__getitem__)
+            if now < slots[slot]:
+                yield from self._waiters.wait(min(deadline, slots[slot] + TICK) - now,
+                                              lambda: self.is_ready or not all(self._connecting_until))
                 continue
             try:
-                self._connecting_until = deadline
+                slots[slot] = deadline
                 yield from self._connect(deadline, is_closed)
             finally:
-                self._connecting_until = 0
+                slots[slot] = 0
                 self._waiters.wake_all()
 
     def _connect(self, deadline: float, is_closed: Callable[[], bool]) -> Op[None]:

@@ -1,6 +1,7 @@
 """Blocking connections that have deadlines, and that another thread can interrupt."""
 
 import contextlib
+import math
 import os
 import socket
 import ssl
@@ -134,8 +135,7 @@ class Connection:
             try:
                 return function(argument)
             except TimeoutError as error:
-                if error.errno is None and monotonic() < now + timeout - 0.002:
-                    raise Interruption(error) from None
+                Interruption.check(error, now + timeout)
         raise SilenceError(TIMED_OUT)
 
     def is_usable(self, now: float) -> bool:
@@ -148,6 +148,7 @@ class Connection:
         try:
             self.socket.recv(1, socket.MSG_PEEK)
         except OSError as error:
+            Interruption.check(error)
             return isinstance(error, BlockingIOError)
         return False
 
@@ -155,21 +156,30 @@ class Connection:
 class Interruption(BaseException):
     """Carries a TimeoutError of a signal handler past the code that handles errors of sockets."""
 
+    @classmethod
+    def check(cls, error: BaseException, expiry: float = math.inf) -> None:
+        """Raises for a TimeoutError that is neither the kernel's nor that of a timeout which ends at `expiry`."""
+        if isinstance(error, TimeoutError) and error.errno is None and monotonic() < expiry - 0.002:
+            raise cls(error) from None
+
 
 def open_socket(address: Address, deadline: float) -> tuple[socket.socket, str]:
     """Returns a socket and the IP address of its peer."""
     try:
         hosts = resolve(address).result(max(0, deadline - monotonic()))
-    except futures.TimeoutError:
+    except futures.TimeoutError as expired:
+        Interruption.check(expired, deadline)
         raise ProtocolError("The name lookup timed out.") from None
     error = OSError("No address was found.")
     for host in address.order(hosts):
+        now = monotonic()
+        timeout = max(0.001, min(address.connect_timeout, deadline - now))
         try:
-            timeout = max(0.001, min(address.connect_timeout, deadline - monotonic()))
             sock = socket.create_connection((host, address.port), timeout)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             return sock, host
         except OSError as caught:
+            Interruption.check(caught, now + timeout)
             error = SilenceError(TIMED_OUT) if isinstance(caught, TimeoutError) else caught
     raise error
 
