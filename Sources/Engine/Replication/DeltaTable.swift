@@ -2,13 +2,13 @@ import ServerWire
 import Topology
 import Wire
 
-/// The recent records that an owner can send as deltas. It is a cache: a record that it lacks is sent whole.
+/// The recent puts whose values a follower has relayed. It is a cache: a record that it lacks is sent whole.
 struct DeltaTable {
   struct Entry {
     let revision: Revision
     let delta: Delta
-    /// Of a relayed value: the member that has it, and the turn in which that is certain (monotonic nanoseconds).
-    var holder: (slot: MemberSlot, turn: UInt64)?
+    /// The member that has the value, and the turn in which that is certain (monotonic nanoseconds).
+    let holder: (slot: MemberSlot, turn: UInt64)
   }
 
   private var entries: [Entry?] = []
@@ -87,24 +87,5 @@ struct RetainedValues {
     guard bytes > 0 else { return }
     entries = entries.filter { !hasArrived($0.revision) }[...]
     bytes = entries.reduce(0) { $0 + $1.value.count }
-  }
-}
-
-extension Delta {
-  /// The common prefix and suffix of a record's value and of the value that it replaces.
-  init(from old: RecordView, to new: RecordView) {
-    typealias Block = SIMD8<UInt64>
-    let (a, b): (UnsafeRawBufferPointer, UnsafeRawBufferPointer) = (old.value, new.value)
-    let (common, step): (Int, Int) = (min(a.count, b.count), MemoryLayout<Block>.size)
-    func isSame(_ first: Int, _ second: Int) -> Bool {
-      (a.loadUnaligned(fromByteOffset: first, as: Block.self) ^ b.loadUnaligned(fromByteOffset: second, as: Block.self))
-        == .zero
-    }
-    var (prefix, suffix): (Int, Int) = (0, 0)
-    while prefix + step <= common, isSame(prefix, prefix) { prefix += step }
-    while prefix < common, a[prefix] == b[prefix] { prefix += 1 }
-    while prefix + suffix + step <= common, isSame(a.count - suffix - step, b.count - suffix - step) { suffix += step }
-    while prefix + suffix < common, a[a.count - suffix - 1] == b[b.count - suffix - 1] { suffix += 1 }
-    self.init(base: .stored(old.offset), prefix: prefix, suffix: suffix)
   }
 }

@@ -121,6 +121,7 @@ extension Owner {
       followers[index].lacksResults = true
       followers[index].nextResult = SavedCursor()
       followers[index].isKeptUp = false
+      edits.restart(index, at: follower.next)
       told = .none
       return .start(stream: follower.stream, resets: follower.resets, next: follower.next)
     }

@@ -61,6 +61,7 @@ package struct Owner: Sendable {
   var told = Offset.none
   /// Since when a candidate waits for the others; to be activated in time with what there is.
   let since: UInt64
+  var edits: PendingEdits = PendingEdits()
 
   /// A change of the synced set and the factor that goes with it.
   package struct PendingResize: Equatable, Sendable {
@@ -116,6 +117,8 @@ package struct Owner: Sendable {
 
   /// Sends records to these nodes and no others.
   package mutating func setFollowers(_ slots: SlotList, now: UInt64) {
+    // The edits refer to followers by their indices.
+    if followers.contains(where: { !slots.contains($0.slot) }) { edits = PendingEdits() }
     followers.removeAll { !slots.contains($0.slot) }
     for slot in slots where slot != self.slot && !followers.contains(where: { $0.slot == slot }) {
       followers.append(Follower(slot, now: now))

@@ -35,7 +35,7 @@ package struct PartitionReplication: Sendable {
   /// The entry as it was learned last.
   package private(set) var entry = PartitionEntry()
   /// Fills the struct to whole cache lines.
-  private var padding = InlineArray<4, UInt64>(repeating: 0)
+  private var padding = InlineArray<3, UInt64>(repeating: 0)
 
   package init() {}
 

@@ -4,8 +4,8 @@ import Topology
 import Wire
 
 // Sends a record without the bytes that a follower has: those of the value that an edit has changed, or the whole value
-// of a put that the follower has relayed. A follower that cannot rebuild the record restarts its stream, and a stream
-// has whole records until it has caught up.
+// of a put that the follower has relayed. A follower that cannot rebuild the record restarts its stream, and then gets
+// it whole.
 extension Replicator {
   /// Notes a write that has just changed part of the key's value.
   @inline(never)
@@ -14,9 +14,12 @@ extension Replicator {
       record.offset == revision.offset, let old: RecordView = shard.store.replaced(by: record, in: key.partition),
       shard.cluster.permits(.deltas)
     else { return }
-    let delta: Delta = Delta(from: old, to: record)
-    guard delta.length(for: record) <= min(record.length, ReplicationPeer.copiedRecord) else { return }
-    state.deltas.insert(DeltaTable.Entry(revision: revision, delta: delta))
+    let (delta, part): (Delta, Int) = (Delta(from: old, to: record), shard.part(key.partition))
+    guard state[part].leads, delta.length(for: record) <= min(record.length, ReplicationPeer.copiedRecord) else {
+      return
+    }
+    let owner: UnsafeMutablePointer<Owner> = state.owner(part)
+    owner.pointee.edits.add(delta, at: record.offset, followers: owner.pointee.followers)
   }
 
   /// Notes a put whose value a member keeps until it gets the reply.
@@ -47,21 +50,30 @@ extension Replicator {
   ) -> Bool {
     let (id, owner): (PartitionID, UnsafeMutablePointer<Owner>) = (shard.partition(part), state.owner(part))
     let slot: MemberSlot = owner.pointee.followers[index].slot
-    // Once the record is committed, its base may have been left out of the stream.
-    guard owner.pointee.followers[index].isKeptUp, record.offset > state[part].replica.committed,
-      let entry: DeltaTable.Entry = state.deltas.find(record.revision(in: id)),
-      entry.holder.map({ $0 == (slot, shard.monotonic) && entry.delta.prefix == record.value.count }) ?? true,
-      entry.delta.length(for: record) <= ReplicationPeer.copiedRecord
+    guard
+      let delta: Delta = owner.pointee.edits.take(record.offset, for: index)
+        ?? (owner.pointee.followers[index].isKeptUp ? relayedDelta(of: record, in: id, by: slot, shard) : nil)
     else { return false }
     let peer: UnsafeMutablePointer<ReplicationPeer> = state.peers[Int(slot)]!
     let isLarge: Bool = record.value.count > DeltaWindow.smallValue
-    makeRoom(entry.delta.length(for: record), Int(slot), isAwaited: isFirst || isLarge, &shard)
+    makeRoom(delta.length(for: record), Int(slot), isAwaited: isFirst || isLarge, &shard)
     peer.pointee.writer.pointee.append(
-      record, as: entry.delta, from: first, id, owner.pointee.epoch, stream: owner.pointee.followers[index].stream,
+      record, as: delta, from: first, id, owner.pointee.epoch, stream: owner.pointee.followers[index].stream,
       committed: state[part].replica.committed, isAwaited: isAwaited || isLarge)
     if isLarge { peer.pointee.deltas.add(record, of: part, now: shard.monotonic) }
     shard.metrics.count(.deltas)
     return true
+  }
+
+  /// Returns nil unless this member has relayed the record's value, and is certain to still have it.
+  private func relayedDelta(of record: RecordView, in id: PartitionID, by slot: MemberSlot, _ shard: borrowing Shard)
+    -> Delta?
+  {
+    guard let entry: DeltaTable.Entry = state.deltas.find(record.revision(in: id)),
+      entry.holder == (slot, shard.monotonic), entry.delta.prefix == record.value.count,
+      entry.delta.length(for: record) <= ReplicationPeer.copiedRecord
+    else { return nil }
+    return entry.delta
   }
 
   /// - Parameter relayed: the value that the section names, if this node has relayed it and still has it.
@@ -121,7 +133,7 @@ extension Replicator {
         }
       #endif
     }
-    guard let base, delta.prefix + delta.suffix <= base.count else { return nil }
+    guard let base, delta.fits(baseCount: base.count) else { return nil }
     let value: SplicedValue = SplicedValue(delta, of: base, change.inserted)
     let checksum: UInt64 = xxh3(record.base + 8, count: record.valueStart - 8, seed: value.hash)
     return UInt32(truncatingIfNeeded: checksum) == record.checksum ? value : nil

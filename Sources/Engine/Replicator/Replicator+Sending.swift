@@ -163,7 +163,9 @@ extension Replicator {
         makeRoom(2 * SectionLayout.appendCount + run.room, slot, isAwaited: isFirst, &shard)
         together = run.end
       }
-      guard shard.store.isNeeded(record, of: id) else { continue }
+      guard shard.store.isNeeded(record, of: id) || owner.pointee.edits.isIntermediate(record.offset, for: follower)
+      else { continue }
+      if !owner.pointee.edits.isEmpty { owner.pointee.edits.noteSent(record.offset, to: follower) }
       let length = record.length
       if length > DeltaTable.valueCounts.lowerBound, index >= together,
         sendDelta(of: record, from: covered, part, follower: follower, isAwaited: isAwaited, isFirst: isFirst, &shard)

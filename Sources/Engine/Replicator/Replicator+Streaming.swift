@@ -18,8 +18,9 @@ extension Replicator {
       let records = shard.store.newRecords(of: id, from: from, maximumBytes: ReplicationPeer.copiedRecord),
       let nearest = nearestSteadyFollower(of: owner, sectionBytes: SectionLayout.appendCount &+ records.count)
     else { return false }
-    let mayBeDelta: Bool = records.count > DeltaTable.valueCounts.lowerBound && !state.deltas.isEmpty
-    if mayBeDelta, from < last || records.count > DeltaWindow.smallValue, hasDeltas(in: records, of: id) {
+    let mayBeDelta: Bool =
+      records.count > DeltaTable.valueCounts.lowerBound && !(state.deltas.isEmpty && owner.pointee.edits.isEmpty)
+    if mayBeDelta, from < last || records.count > DeltaWindow.smallValue, hasDeltas(in: records, of: id, owner) {
       return false
     }
     let (isAwaited, committed) = (owner.pointee.isAwaited(from: from), state[part].replica.committed)
@@ -45,10 +46,14 @@ extension Replicator {
   }
 
   @inline(never)
-  private func hasDeltas(in records: UnsafeRawBufferPointer, of id: PartitionID) -> Bool {
+  private func hasDeltas(in records: UnsafeRawBufferPointer, of id: PartitionID, _ owner: UnsafeMutablePointer<Owner>)
+    -> Bool
+  {
     var record: RecordView = RecordView(records.baseAddress!)
     while record.base < records.baseAddress! + records.count {
-      if record.length > DeltaTable.valueCounts.lowerBound, state.deltas.find(record.revision(in: id)) != nil {
+      if record.length > DeltaTable.valueCounts.lowerBound,
+        state.deltas.find(record.revision(in: id)) != nil || owner.pointee.edits.contains(record.offset)
+      {
         return true
       }
       record = RecordView(record.base + record.room)

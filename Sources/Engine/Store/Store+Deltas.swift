@@ -1,31 +1,39 @@
 import ServerWire
 import Wire
 
-/// A value in three parts, of which the outer two belong to another value.
+/// A value that consists of parts of another value, and of new bytes.
 struct SplicedValue {
-  fileprivate let prefix: UnsafeRawBufferPointer
+  private let delta: Delta
+  fileprivate let base: UnsafeRawBufferPointer
   private let inserted: UnsafeRawBufferPointer
-  private let suffix: UnsafeRawBufferPointer
 
   init(_ delta: Delta, of base: UnsafeRawBufferPointer, _ inserted: UnsafeRawBufferPointer) {
-    prefix = UnsafeRawBufferPointer(rebasing: base[..<delta.prefix])
-    self.inserted = inserted
-    suffix = UnsafeRawBufferPointer(rebasing: base[(base.count - delta.suffix)...])
+    (self.delta, self.base, self.inserted) = (delta, base, inserted)
   }
+
+  private var count: Int { delta.unchangedCount + inserted.count }
 
   /// XXH3 of the whole value.
   var hash: UInt64 {
-    if inserted.isEmpty, suffix.isEmpty { return xxh3(prefix.baseAddress, count: prefix.count, seed: 0) }
+    if count == delta.prefix { return xxh3(base.baseAddress, count: delta.prefix, seed: 0) }
     let stream: HashStream = HashStream()
     forEachPart { stream.update($0, count: $1) }
     return stream.finish()
   }
 
   @inline(__always)
-  fileprivate func forEachPart(_ body: (UnsafeRawPointer, Int) -> Void) {
-    if !prefix.isEmpty { body(prefix.baseAddress!, prefix.count) }
-    if !inserted.isEmpty { body(inserted.baseAddress!, inserted.count) }
-    if !suffix.isEmpty { body(suffix.baseAddress!, suffix.count) }
+  func forEachPart(_ body: (UnsafeRawPointer, Int) -> Void) {
+    func visit(_ bytes: UnsafeRawBufferPointer, _ start: Int, _ count: Int) {
+      if count > 0 { body(bytes.baseAddress! + start, count) }
+    }
+    var taken: Int = 0
+    visit(base, 0, delta.prefix)
+    delta.forEachChange(valueCount: count) { change, run in
+      visit(inserted, taken, change.count)
+      taken += change.count
+      if let run { visit(base, run.source, run.count) }
+    }
+    visit(base, base.count - delta.suffix, delta.suffix)
   }
 }
 
@@ -46,7 +54,7 @@ extension Store {
     defer { if !held.isEmpty { release(held) } }
     if remaining(p) < start.room || p.pointee.table.mayBeFull || start.hasExpiry && p.pointee.heap.isFull {
       held = try prepare(
-        p, key, room: start.room, expires: start.hasExpiry, time: time, holding: (value.prefix.baseAddress, nil, nil),
+        p, key, room: start.room, expires: start.hasExpiry, time: time, holding: (value.base.baseAddress, nil, nil),
         for: .copy)
     }
     let probe: KeyTable.Probe = try locate(p, key, isAccepted: true)

@@ -1,6 +1,7 @@
 import Wire
 
-/// How a value is made from a base that the receiver has: the base's prefix, new bytes, and the base's suffix.
+/// How a value is made from a base that the receiver has: the base's prefix, new bytes that alternate with
+/// runs of the base, and the base's suffix.
 package struct Delta: Equatable {
   /// Where the receiver finds the bytes that are left out.
   package enum Base: Equatable {
@@ -10,17 +11,59 @@ package struct Delta: Equatable {
     case relayed(session: UInt64, request: UInt64, index: UInt16)
   }
 
-  /// The value that the prefix and the suffix come from.
+  /// Bytes between two changes: their offsets in the base and in the new value, and their number.
+  package struct Run: Equatable, Sendable {
+    package let source: Int
+    package let target: Int
+    package let count: Int
+
+    package init(source: Int, target: Int, count: Int) {
+      (self.source, self.target, self.count) = (source, target, count)
+    }
+  }
+
+  /// The value that the unchanged bytes come from.
   package let base: Base
   /// Bytes that are taken from the start and from the end of the base.
   package let prefix: Int
   package let suffix: Int
+  /// By ascending target.
+  package let runs: [Run]
 
-  package init(base: Base, prefix: Int, suffix: Int) { (self.base, self.prefix, self.suffix) = (base, prefix, suffix) }
+  /// The most runs in a delta.
+  package static var maximumRuns: Int { 15 }
+
+  package init(base: Base, prefix: Int, suffix: Int, runs: [Run] = []) {
+    (self.base, self.prefix, self.suffix, self.runs) = (base, prefix, suffix, runs)
+  }
+
+  /// Bytes that are taken from the base.
+  package var unchangedCount: Int { runs.reduce(prefix + suffix) { $0 + $1.count } }
+
+  /// Whether a base of this length has all of those bytes.
+  package func fits(baseCount: Int) -> Bool {
+    prefix + suffix <= baseCount && runs.allSatisfy { $0.source + $0.count <= baseCount }
+  }
+
+  /// Visits the ranges of the new bytes in a value of this length, each with the run that follows it.
+  @inline(__always)
+  package func forEachChange(valueCount: Int, _ body: (Range<Int>, Run?) -> Void) {
+    var start: Int = prefix
+    for run in runs {
+      body(start..<run.target, run)
+      start = run.target + run.count
+    }
+    body(start..<valueCount - suffix, nil)
+  }
+
+  fileprivate func isOrdered(valueCount: Int) -> Bool {
+    var end: Int = prefix
+    return runs.allSatisfy { exchange(&end, with: $0.target + $0.count) <= $0.target } && end + suffix <= valueCount
+  }
 
   /// Bytes of the DELTA section for this record.
   package func length(for record: RecordView) -> Int {
-    FrameLayout.padded(DeltaSection.headCount + record.length - prefix - suffix)
+    FrameLayout.padded(DeltaSection.headCount + record.length - unchangedCount) + runs.count * DeltaSection.runCount
   }
 }
 
@@ -30,6 +73,7 @@ package struct DeltaSection {
   package let section: SectionView
 
   fileprivate static var headCount: Int { 72 }
+  fileprivate static var runCount: Int { 16 }
   static var relayedFlag: UInt8 { 0x02 }
 
   package init(_ section: SectionView) { self.section = section }
@@ -41,21 +85,30 @@ package struct DeltaSection {
       base: section.flags & Self.relayedFlag == 0
         ? .stored(Offset(first))
         : .relayed(session: first, request: section.read(UInt64.self, 48), index: section.read(UInt16.self, 68)),
-      prefix: Int(section.read(UInt32.self, 56)), suffix: Int(section.read(UInt32.self, 60)))
+      prefix: Int(section.read(UInt32.self, 56)), suffix: Int(section.read(UInt32.self, 60)),
+      runs: stride(from: runsStart, to: section.length, by: Self.runCount).map { start in
+        Delta.Run(
+          source: Int(section.read(UInt32.self, start)), target: Int(section.read(UInt32.self, start + 4)),
+          count: Int(section.read(UInt32.self, start + 8)))
+      })
   }
+
+  private var runsStart: Int { section.length - Int(section.read(UInt16.self, 70)) * Self.runCount }
 
   /// The record up to its value.
   package var record: RecordView { RecordView(section.base + Self.headCount) }
 
-  /// The bytes between prefix and suffix.
+  /// The new bytes of all changes.
   package var inserted: UnsafeRawBufferPointer {
     UnsafeRawBufferPointer(
-      start: record.base + record.valueStart, count: record.value.count - delta.prefix - delta.suffix)
+      start: record.base + record.valueStart, count: record.value.count - delta.unchangedCount)
   }
 
   /// The record's checksum can only be verified with the base.
   var isSound: Bool {
-    guard section.length >= Self.headCount else { return false }
+    guard section.length >= Self.headCount, section.read(UInt16.self, 70) <= Delta.maximumRuns,
+      runsStart >= Self.headCount
+    else { return false }
     let start: Int = Int(section.read(UInt32.self, 64))
     guard start <= section.length - Self.headCount,
       let record: RecordView = try? RecordView(
@@ -63,7 +116,7 @@ package struct DeltaSection {
     else { return false }
     return record.isPut && !record.isContinued && record.keyCount > 0 && record.offset == section.end
       && record.offset >= section.offset
-      && record.mayBelong(to: section.partition) && delta.prefix + delta.suffix <= record.value.count
+      && record.mayBelong(to: section.partition) && delta.isOrdered(valueCount: record.value.count)
       && delta.length(for: record) == section.length
   }
 }
@@ -90,10 +143,20 @@ extension SectionWriter {
     SectionLayout.store(UInt32(delta.prefix), at: 56, of: section)
     SectionLayout.store(UInt32(delta.suffix), at: 60, of: section)
     SectionLayout.store(UInt32(start), at: 64, of: section)
-    SectionLayout.store(UInt32(index), at: 68, of: section)
-    SectionLayout.store(0 as UInt64, at: length - 8, of: section)
+    SectionLayout.store(index, at: 68, of: section)
+    SectionLayout.store(UInt16(delta.runs.count), at: 70, of: section)
+    var runStart: Int = length - delta.runs.count * DeltaSection.runCount
+    SectionLayout.store(0 as UInt64, at: runStart - 8, of: section)
     (section + DeltaSection.headCount).copyMemory(from: record.base, byteCount: start)
-    (section + DeltaSection.headCount + start).copyMemory(
-      from: record.base + start + delta.prefix, byteCount: record.value.count - delta.prefix - delta.suffix)
+    var end: UnsafeMutableRawPointer = section + DeltaSection.headCount + start
+    delta.forEachChange(valueCount: record.value.count) { change, run in
+      end.copyMemory(from: record.base + start + change.lowerBound, byteCount: change.count)
+      end += change.count
+      guard let run else { return }
+      for field in [run.source, run.target, run.count, 0] {
+        SectionLayout.store(UInt32(field), at: runStart, of: section)
+        runStart += 4
+      }
+    }
   }
 }
