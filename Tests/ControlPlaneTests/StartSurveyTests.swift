@@ -55,6 +55,25 @@ import Wire
     #expect(group.nodes[0].waiting == .keepers(["n1"]))
   }
 
+  @Test("a survivor joins a cluster that has continued its run, unless its own branch has served")
+  func abandonedBranch() {
+    let parent = DataHistory([DataHistory.Run(generation: 7, id: 1)])
+    var notes = HelloNotes()
+    notes.history = parent.followed(by: DataHistory.Run(generation: 20, id: 2), at: .max)
+    let hello = Hello(
+      nameHash: 1, isMember: true, isWritten: true, expect: 0, size: 4, index: LogIndex(1), leader: .none,
+      leaderAddress: .none, seen: [], notes: notes)
+    let obstacles = [true, false].map { isUnserved in
+      let branch = SnapshotRank(generation: 8, time: 9)
+      var (saved, survey) = (state(0, branch, known: branch, keepers: [0]), StartSurvey())
+      (saved.history, saved.journal) = (parent.followed(by: .init(generation: 8, id: 3), at: 9), Inventory.Journal())
+      saved.journal?.isUnservedBranch = isUnserved
+      survey.update(saved, now: 0)
+      return survey.obstacle(toJoining: ClusterID(high: 1, low: 1), hello, from: .none, 1)
+    }
+    #expect(obstacles == [nil, .otherCluster(.none)])
+  }
+
   private let rank = SnapshotRank(generation: 7, time: 9)
 
   @Test(

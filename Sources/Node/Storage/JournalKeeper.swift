@@ -256,6 +256,7 @@ extension OpenedDisk {
     var facts: Inventory.Journal = Inventory.Journal()
     (facts.cluster, facts.roster) = (topology.cluster, topology.disks.roster)
     (facts.durable, facts.hasCrashed) = (manifest.durableRank, !contents.isSealed)
+    facts.isUnservedBranch = topology.recovery.partitions == .all && !topology.recovery.isColdStart
     if !facts.roster.isEmpty {
       (offer.unverifiedTime, facts.keys, facts.isUnwritten) = (rank.time, contents.keys, topology.hasOnlyRestoredData)
       facts.serving = members.filter {

@@ -25,6 +25,8 @@ package struct Inventory: Equatable, Sendable {
     package var durable: SnapshotRank = .none
     /// The members that were serving, and may have writes that are in no journal.
     package var serving: [Keeper] = []
+    /// Whether survivors had begun its run, but had yet to serve any partition.
+    package var isUnservedBranch: Bool = false
     /// See `SnapshotOffer`.
     package var hasCrashed: Bool = false
     package var isUnwritten: Bool = false

@@ -350,8 +350,11 @@ package struct StartSurvey: Sendable {
     if !own.hasJournal, !isRestored { (offer.file, offer.unverifiedTime) = (.none, 0) }
     // The directory has nothing but the file of `--restore`, which never overrules a running cluster.
     let isImport: Bool = offer.isUnwritten && offer.lineage.dropFirst() == [0]
+    // A survivor that was told to give up its branch has no more than the run that the cluster has continued.
+    let isAbandoned: Bool =
+      own.journal?.isUnservedBranch == true && notes.history.continues(offer.lineage.dropFirst().first)
     // The verdict lasts, because members of 0.4.0 stop announcing their history.
-    if unrelated?.cluster != cluster, own.journal?.cluster != cluster, !isImport,
+    if unrelated?.cluster != cluster, own.journal?.cluster != cluster, !isImport, !isAbandoned,
       notes.history.excludes(offer) || notes.history.predates(durable: own.journal?.durable ?? .none)
     {
       unrelated = (cluster, member)
