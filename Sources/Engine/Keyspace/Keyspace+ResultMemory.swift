@@ -21,6 +21,8 @@ extension Store {
 extension Keyspace {
   /// Nanoseconds between two passes over the results.
   private static var resultTrimInterval: UInt64 { 250_000_000 }
+  /// Bytes of results up to which a session that has acknowledged none counts as a quiet client.
+  private static var firstResultBytes: Int { 256 }
 
   /// Whether the write's result can be kept. The clients that use the most memory are refused first. One partition or
   /// session gets half of the budget, because its buffer is copied when it grows.
@@ -39,7 +41,9 @@ extension Keyspace {
       let session: UnsafeMutablePointer<SessionResults.Session>? = results.sessions.find(key)
       if let session { results.sessions.acknowledge(below: key.floor, in: session) }
       bytes = session?.pointee.results.bytes ?? 0
-      share = bytes > sixteenth / 2 ? 14 : 16
+      // A client that writes once and exits never acknowledges its results, so new sessions get less.
+      let hasAcknowledged: Bool = session?.pointee.results.hasForgotten == true
+      share = bytes > (hasAcknowledged ? sixteenth / 2 : Self.firstResultBytes) ? 14 : hasAcknowledged ? 16 : 15
     }
     return results.footprint < share * sixteenth && bytes < share * min(sixteenth / 2, Limits.partitionResultBytes / 16)
   }

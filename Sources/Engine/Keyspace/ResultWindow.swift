@@ -73,6 +73,8 @@ struct ResultWindow: ~Copyable {
   /// The oldest result, which may be void.
   @inline(__always) var first: Entry? { start < end ? entry(at: start) : nil }
 
+  var hasForgotten: Bool { number(at: start) > 0 }
+
   /// The number that a new result gets.
   @inline(__always) var nextNumber: Int { number(at: end) }
 
