@@ -334,6 +334,24 @@ def test_a_replica_is_stale_if_only_its_own_connection_is_silent(connect, node, 
         until(lambda: replica == {"k": 1} and not replica.is_stale, "the replica catches up")
 
 
+def test_a_replica_is_stale_while_its_events_are_old(kv, node, space):
+    def delay(data):
+        if is_slow.is_set() and b"event:" in data:
+            lasts(0.5)
+            return passed.append(data) or data
+        return data
+
+    is_slow, passed, values = threading.Event(), [], kv.map(space)
+    with Proxy(node) as proxy, kvd.Client(proxy.address) as slow, slow.map(space).replica() as replica:
+        proxy.on_response = delay
+        is_slow.set()
+        values.set_many({str(number): "x" * 10_000 for number in range(200)})
+        until(lambda: replica.is_stale, "the replica notices its lag", 8)
+        assert len(passed) > 1 and len(replica) < 200
+        is_slow.clear()
+        until(lambda: not replica.is_stale and len(replica) == 200, "the replica catches up")
+
+
 def test_the_timeout_of_a_replica_applies_to_its_progress(kv, node, space):
     def slowly(data):
         lasts(0.1)

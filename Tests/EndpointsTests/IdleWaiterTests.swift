@@ -128,7 +128,7 @@ struct IdleWaiterTests {
     let cluster = Self.cluster()
     let (eager, plain) = (cluster.nodes[0].connect(), Self.send(cluster.nodes[0], "GET", "/v1/watch?map=m"))
     eager.send(request("GET", "/v1/watch?map=m", "Kvd-Keepalive: true"))
-    func count(_ client: TestClient) -> Int { client.text.split(separator: "\n").count { $0 == ":keepalive" } }
+    func count(_ client: TestClient) -> Int { client.text.split(separator: "\n").count { $0.hasPrefix(":keepalive ") } }
     cluster.advance(4_500)
     #expect(count(eager) == 5 && count(plain) == 0)
     cluster.nodes[0].lease = cluster.nodes[0].cores[0].monotonic

@@ -18,7 +18,9 @@ struct EventText {
   /// A comment that shows that the stream is alive. An empty line behind it would be an event for some clients.
   static var heartbeat: EventText { EventText([UInt8](":\n".utf8)) }
   /// The comment of `Keepalives`. It also tells a client that this node supports them.
-  static var keepalive: EventText { EventText([UInt8](":keepalive\n".utf8)) }
+  ///
+  /// - Parameter age: milliseconds since the stream began.
+  static func keepalive(age: UInt64) -> EventText { EventText([UInt8](":keepalive \(age)\n".utf8)) }
 
   var isEmpty: Bool { bytes.isEmpty }
   /// Bytes that it keeps in memory.

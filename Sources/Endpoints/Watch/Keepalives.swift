@@ -1,6 +1,7 @@
 import Engine
 
 /// Frequent comments for the watchers that send `Kvd-Keepalive: true`, so that they notice a silent connection.
+/// Each follows all events that were due and tells the time, so a client can also measure how far it lags.
 ///
 /// A node without a lease sends none, since it cannot know whether its watchers are up to date.
 struct Keepalives {
@@ -26,11 +27,9 @@ struct Keepalives {
     state.watches.keepalives.deadline = count == 0 ? .max : now + max(shortestStep, period / count)
     guard context.cluster.hasLease else { return }
     for _ in 0...count / (period / shortestStep) {
-      guard let stream: StreamedResponse = state.watches.keepalives.members.cycle()?.stream,
-        now >= stream.wroteAt + period / 2, stream.isDrained(&context)
+      guard let member: WatchTask = state.watches.keepalives.members.cycle(), now >= member.keepaliveAt + period / 2
       else { continue }
-      stream.rest.append(.keepalive)
-      stream.flush(&context)
+      member.sendKeepalive(&context)
     }
   }
 }

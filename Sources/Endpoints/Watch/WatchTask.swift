@@ -28,6 +28,10 @@ final class WatchTask: HTTPTask, RequestTask {
   private var initial: (watch: Watch, events: WatchPiece)?
   private let origin: Origin
   private let wantsKeepalives: Bool
+  private var owesKeepalive: Bool = false
+  /// When the stream began, and when its last keepalive was due (monotonic nanoseconds).
+  private let startedAt: UInt64
+  private(set) var keepaliveAt: UInt64 = 0
 
   init(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
     guard context.cluster.permits(.messages) else { throw .needs(.messages) }
@@ -76,6 +80,7 @@ final class WatchTask: HTTPTask, RequestTask {
     origin = from.isEmpty ? .beginning : isFromNow ? .now : isResumed ? .knownMark : .unknownMark
     initial = (watch, chunk)
     wantsKeepalives = request.head.pointee.field("kvd-keepalive", in: request.bytes)?.asBoolean == true
+    startedAt = context.monotonic
     super.init(request.entry)
   }
 
@@ -169,10 +174,14 @@ final class WatchTask: HTTPTask, RequestTask {
     channel.members.insert(self)
     context.state.watches.members.insert(self)
     context.state.watches.scheduleSweep(now: now)
-    if wantsKeepalives {
-      context.state.watches.keepalives.insert(self, now: now)
-      stream.rest.append(.keepalive)
-    }
+    guard wantsKeepalives else { return feed(&context) }
+    context.state.watches.keepalives.insert(self, now: now)
+    sendKeepalive(&context)
+  }
+
+  /// Has a member write a keepalive after the events that it has yet to get.
+  func sendKeepalive(_ context: inout some TaskHost) {
+    (owesKeepalive, keepaliveAt) = (true, context.monotonic)
     feed(&context)
   }
 
@@ -215,6 +224,10 @@ final class WatchTask: HTTPTask, RequestTask {
     if wantsMark, subscription.reader.watch.isWhole {
       wantsMark = false
       stream.rest.append(currentMark(subscription))
+      isWritten = stream.flush(&context)
+    }
+    if exchange(&owesKeepalive, with: false) {
+      stream.rest.append(.keepalive(age: (keepaliveAt - startedAt) / 1_000_000))
       isWritten = stream.flush(&context)
     }
     if wantsMark || !known.isEmpty { subscription.requestMark(for: channel) }

@@ -32,9 +32,12 @@ MIN_STAY = 10.0
 # A replica that has not read its stream for this many seconds cannot tell how old the bytes in it are.
 MAX_PAUSE = 3.0
 MAX_REMEMBERED = 10_000
+# The fraction by which a node's clock may be slower than this one.
+MAX_DRIFT = 0.001
 
 _STREAM = Kind(None, is_event_stream, has_timeout=False, wait=2, is_stream=True)
 _COMMENTS = re.compile(rb"(?::.*\n)+")
+_KEEPALIVE = re.compile(rb"^:keepalive (\d+)\n", re.MULTILINE)
 # The usual event: a key without escapes, and a value that is stored as JSON.
 _JSON_PUT = re.compile(r'event: put\ndata: \{"key":"([^"\\]*)","revision":"(\d+)-(\d+)-(\d+)",'
                        r'"type":"application/json","value":(?!")(.*)\}')
@@ -74,6 +77,28 @@ class Mark:
     """All earlier changes have been delivered."""
 
 
+class StreamClock:
+    """Tells from the times in its keepalives how old the events of a stream are, however long they were buffered."""
+
+    def __init__(self) -> None:
+        # In `uptime`: when the stream began, and when the node sent the last keepalive; None without keepalives.
+        self._origin = uptime()
+        self.confirmed_at: float | None = None
+        self._age = 0.0
+        self._has_events = True
+
+    def note(self, data: bytes | bytearray, has_events: bool) -> None:
+        """Takes complete lines."""
+        self._has_events |= has_events
+        if not (ages := _KEEPALIVE.findall(data)):
+            return
+        age, now = int(ages[-1]) / 1000, uptime()
+        # A stream that was idle for a whole interval has no backlog, whatever has happened to either clock.
+        is_idle = not self._has_events and len(ages) == 1
+        self._origin = now - age if is_idle else min(now - age, self._origin + MAX_DRIFT * (age - self._age))
+        self.confirmed_at, self._age, self._has_events = self._origin + age, age, has_events
+
+
 class Watcher(Generic[V]):
     """Reads the event stream of a map, and reopens it when it ends."""
 
@@ -87,7 +112,7 @@ class Watcher(Generic[V]):
         self._opened_at = 0.0
         # Since when it has waited in vain, or None.
         self._silent_since: float | None = None
-        self._has_keepalives = False
+        self.clock = StreamClock()
         # The keys of parsed changes whose stored bytes may differ from those in the stream.
         self._inexact: list[str] = []
         self._subscription: Subscription | None = None
@@ -108,15 +133,13 @@ class Watcher(Generic[V]):
             return []
         searched = max(0, len(self._buffer) - 1)
         self._buffer += data
-        self._has_keepalives = self._has_keepalives or b":keepalive\n" in data
-        if comments := _COMMENTS.match(self._buffer):
-            searched = 0
-            del self._buffer[:comments.end()]
         end = self._buffer.rfind(b"\n\n", searched)
-        if end < 0:
-            return []
-        text, cursor = self._buffer[:end].decode(), self._cursor
-        del self._buffer[:end + 2]
+        text, cursor = self._buffer[:max(0, end)].decode(), self._cursor
+        taken = end + 2 if end >= 0 else 0
+        if comments := _COMMENTS.match(self._buffer, taken):
+            taken = comments.end()
+        self.clock.note(self._buffer[:taken], end >= 0)
+        del self._buffer[:taken]
         events = [event for block in text.split("\n\n") if (event := self._parse(block))]
         return (yield from self._restore_bytes(events, cursor)) if self._inexact else events
 
@@ -132,7 +155,7 @@ class Watcher(Generic[V]):
             return b""
         since = self._silent_since = self._silent_since or now
         data: bytes | Failure = yield Read(subscription, WATCH_INTERVAL)
-        limit = STREAM_SILENCE if self._has_keepalives and self.is_current else LEGACY_STREAM_SILENCE
+        limit = STREAM_SILENCE if self.clock.confirmed_at and self.is_current else LEGACY_STREAM_SILENCE
         if data == b"" and (monitor.is_lost(address, since) or monotonic() > since + limit):
             data = Failure(TIMED_OUT, True)
         if isinstance(data, Failure):
@@ -168,7 +191,7 @@ class Watcher(Generic[V]):
         response = check((yield from self._core.poll(_STREAM, "/v1/watch", query, deadline, "Kvd-Keepalive: true\r\n")))
         if not response.subscription:
             raise UnavailableError("The response is not an event stream. A proxy may be buffering it.")
-        self._opened_at, self._silent_since, self._has_keepalives = monotonic(), None, False
+        self._opened_at, self._silent_since, self.clock = monotonic(), None, StreamClock()
         return response.subscription
 
     def _parse(self, block: str) -> Change[V] | Gap | Mark | None:
@@ -336,7 +359,7 @@ class Replica(Mapping[str, V]):
             # The connection may also have been dropped without notice. Only a new one shows what is current.
             self._was_paused = False
             watcher.close()
-        self._current_until = now + MAX_PAUSE if watcher.is_current else 0
+        self._current_until = (watcher.clock.confirmed_at or now) + MAX_PAUSE if watcher.is_current else 0
         return changes
 
     def _apply(self, event: Change[V] | Gap | Mark) -> list[Change[V]]:
