@@ -339,6 +339,19 @@ def test_a_client_stays_with_its_cluster(connect, start):
         assert following.get("k") is following.get("k") is None and b"min-revision" not in last_read(proxy)
 
 
+def test_a_lock_is_not_held_in_a_new_cluster(connect, start):
+    name, losses = own_cluster(), []
+    first, namesake = (start("--cluster", name, "--discovery", "off", "--cores", "1") for _ in range(2))
+    with Proxy(first) as proxy:
+        locks = connect(proxy.address).map("locks")
+        lock = locks.lock("door", ttl=600, on_lost=lambda: losses.append("door"))
+        assert lock.acquire() and lock.is_held
+        proxy.target = namesake.address
+        proxy.disconnect()
+        assert locks.get("door") is None and not lock.is_held
+        until(lambda: losses, "the loss is reported")
+
+
 def test_tokens_and_tls(connect, start, tmp_path):
     authority = Authority(tmp_path)
     (tmp_path / "tokens").write_text(f"write {TOKEN} shop-\n")

@@ -13,8 +13,13 @@ interface StoredJSON {
   revision: Revision;
 }
 
+const QUOTE = 0x22;
+
+/** The Python library labels JSON strings as plain text. */
+const isQuoted = ({ buffer, start, end }: Reply): boolean => buffer[start] === QUOTE && buffer[end - 1] === QUOTE;
+
 const toJSON = (reply: Reply): StoredJSON | undefined =>
-  reply.isRecord && reply.isJSON ? { source: reply.text(), revision: reply.revision } : undefined;
+  reply.isRecord && (reply.isJSON || isQuoted(reply)) ? { source: reply.text(), revision: reply.revision } : undefined;
 
 function isValid(source: string): boolean {
   try {

@@ -49,6 +49,9 @@ test("append keeps JSON readable", async (t) => {
   await assert.rejects(map.append("text", "b", { if: "absent" }), kvd.ConditionFailedError);
   await assert.rejects(map.append("list", "2"), { code: "conflict" });
   assert.deepEqual(await map.get("list"), [1]);
+  await kv.map(map.name, kvd.text).set("from Python", '"a"');
+  await map.append("from Python", "b");
+  assert.equal(await map.get("from Python"), "ab");
   for (const line of ["{}\n", "{}\n"]) await map.append("lines", line);
   assert.equal(await kv.map(map.name, kvd.text).get("lines"), "{}\n{}\n");
 });

@@ -45,6 +45,8 @@ class Lease:
     process: object
     # The thread or task that has acquired the lock.
     holder: Callable[[], object]
+    # The cluster that last confirmed it. A new one may have lost it.
+    cluster: str | None = None
     cancel_renewal: Callable[[], object] = lambda: None
     # Whether it was released, or its loss was reported.
     has_ended: bool = False
@@ -115,7 +117,8 @@ class LockOperations:
         # A holder that has ended may have acted for the caller, as the task of `asyncio.wait_for` does.
         if lease is None or _caller() in self._outsiders and lease.is_holder_running:
             return False
-        return lease.process is self._core.process and uptime() < lease.valid_until
+        return (lease.process is self._core.process and uptime() < lease.valid_until
+                and lease.cluster == self._core.cluster.id)
 
     def _own(self) -> Lease | None:
         lease, caller = self._lease, _caller()
@@ -204,7 +207,8 @@ class LockOperations:
             response = waited or (yield from self._create(idempotency_key, self._deadline(give_up_at)))
             if response.status == 412:
                 return False if waited else None
-            lease = Lease(revision_of(response), began + self._ttl, self._core.process, weakref.ref(_caller()))
+            lease = Lease(revision_of(response), began + self._ttl, self._core.process, weakref.ref(_caller()),
+                          self._core.cluster.id)
             # After a long wait, little of the lease may be certain. On a slow link, no renewal leaves half of it.
             margin = self._ttl / 2
             while lease.valid_until and uptime() > lease.valid_until - margin:
@@ -285,7 +289,7 @@ class LockOperations:
             lease.valid_until = 0
         else:
             check(response)
-            lease.valid_until = began + self._ttl
+            lease.valid_until, lease.cluster = began + self._ttl, self._core.cluster.id
 
     def _maintain(self, lease: Lease) -> Op[float | None]:
         """Renews the lease if that is due. Returns the seconds until the next call, or None once it has ended."""
@@ -296,7 +300,7 @@ class LockOperations:
         if not lease.valid_until or uptime() >= lost_at:
             self._report_loss(lease)
             return None
-        if (delay := lease.valid_until - self._ttl * 2 / 3 - uptime()) > 0:
+        if (delay := lease.valid_until - self._ttl * 2 / 3 - uptime()) > 0 and lease.cluster == self._core.cluster.id:
             return delay
         try:
             yield from self._renew(lease, monotonic() + min(lost_at - uptime(), self._ttl / 2))
@@ -359,4 +363,5 @@ def _keep(lock: LockOperations | None, lease: Lease) -> Op[None]:
         if not lease.needs_no_reference:
             lock = None
         yield Sleep(min(delay, MAX_SLEEP))
-    logger.warning("The lock %r was dropped without a release, and will expire.", key)
+    if not lease.has_ended:
+        logger.warning("The lock %r was dropped without a release, and will expire.", key)

@@ -61,7 +61,8 @@ class Server:
         if not (path := shutil.which(name)):
             raise FileNotFoundError(f"Cannot find the program {name!r}. Install kvd, or set KVD_BINARY to its path.")
         command = [path, "serve", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0", "--discovery", "off", "--cluster",
-                   f"test-{os.urandom(8).hex()}", "--cores", "1", "--memory", memory, "--log", "json", *options]
+                   f"test-{os.urandom(8).hex()}", "--cores", "1", "--memory", memory, *options, "--log", "json",
+                   "--log-level", "info"]
         # Variables such as KVD_JOIN or KVD_DATA_DIR would connect it to a real cluster.
         environment = {name: value for name, value in os.environ.items() if not name.startswith("KVD_")}
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
