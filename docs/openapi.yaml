@@ -739,9 +739,11 @@ paths:
       description: |
         With `prefix`, deletes those keys, and requires the role `write`. **Without `prefix`, deletes the keys of all
         modes and the map's settings**, and requires the role `admin`. An empty prefix, a body or an unknown parameter
-        is refused with 400. The deletion is not atomic, and is safe to repeat. If the cluster becomes unavailable
+        is refused with 400. The deletion is not atomic, and can be repeated. If the cluster becomes unavailable
         after some keys were deleted, the status is 504. It requires 0.5.0 on all nodes; older nodes respond with 405.
+        Once a request with an Idempotency-Key has finished, its duplicates delete nothing.
       parameters:
+        - $ref: '#/components/parameters/idempotencyKey'
         - name: prefix
           in: query
           description: Only keys with this prefix, which must be shorter than `limits.key` bytes.
@@ -811,7 +813,9 @@ paths:
         In `mode` `cache`, a value is stored only on its owner, and briefly on nodes that read it. In `atomic`, all keys
         are in one partition, which allows atomic batches. Switching to or from these two modes hides the values written
         in another mode. In `checked`, a worker must accept each write. The map `default` is always replicated.
+        Once a request with an Idempotency-Key has finished, its duplicates only return the current settings.
       parameters:
+        - $ref: '#/components/parameters/idempotencyKey'
         - $ref: '#/components/parameters/sync'
       requestBody:
         required: true
@@ -854,6 +858,7 @@ paths:
       summary: Change some of the map's settings
       description: Omitted settings are kept, and `null` restores a default. Otherwise it works like `PUT`.
       parameters:
+        - $ref: '#/components/parameters/idempotencyKey'
         - $ref: '#/components/parameters/sync'
       requestBody:
         required: true
@@ -1528,7 +1533,7 @@ paths:
             default: true
         - name: Kvd-Keepalive
           in: header
-          description: Whether an idle stream gets the comment `:keepalive` every second.
+          description: Whether the stream gets the comment `:keepalive` with its age in milliseconds every second.
           schema:
             type: boolean
             default: false

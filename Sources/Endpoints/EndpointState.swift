@@ -44,6 +44,7 @@ extension EndpointState: EndpointService {
     let json: [UInt8] = [UInt8](core.turn.scratch.plainJSON(request.body))
     let change: SettingsChange = request.entry.method == .patch ? .merge(json) : .replace(json)
     let task = try MapSettingsTask(name, change, sync: sync, &core)
+    task.fence = try RetryFence(request, request: [Array(name), json], &core)
     task.replyTo = core.openGap(request.entry)
     task.start(&core)
   }
@@ -62,7 +63,7 @@ extension EndpointState: EndpointService {
         task.replyTo = target(&core)
         task.start(&core)
       case .deleteKeys:
-        let task: DeletionTask = try DeletionTask(DeletionRequest(operation), &core)
+        let task: DeletionTask = try DeletionTask(DeletionRequest(operation, &core), &core)
         task.replyTo = target(&core)
         task.start(&core)
       case .summarize:

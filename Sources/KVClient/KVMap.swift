@@ -134,8 +134,8 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
   }
 
   private func touch(_ key: String, _ ttl: Duration, isRead: Bool) async throws -> ClientAnswer {
-    // It may be done twice, so it needs no idempotency key. With one, nodes would return only short values.
-    var terms = ClientTerms()
+    // With an idempotency key, nodes would return only short values.
+    var terms = isRead ? ClientTerms() : self.terms(nil, .majority)
     terms.timeToLive = timeToLive(ttl)
     if isRead { terms.bounds = FrameBounds(returnsOld: true) }
     return try await client.call(.touch, map: map, key: key, terms: terms)

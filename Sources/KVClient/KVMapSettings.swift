@@ -82,8 +82,7 @@ extension KVMap {
   /// Every instance of a program may call this at startup with the same settings. It requires nodes of version 0.3.0 or
   /// later, and the role `admin` if the cluster has tokens.
   public func configure(_ settings: KVMapSettings) async throws {
-    let body = SettingsDocument(settings).bytes
-    _ = try await client.call(.setMapSettings, map: map, key: "-", value: body, terms: ClientTerms())
+    try await sendSettings(SettingsDocument(settings).bytes)
   }
 
   /// Changes some settings of the map, and keeps the others. It requires nodes of version 0.5.0 or later.
@@ -94,7 +93,13 @@ extension KVMap {
   public func updateSettings(_ changes: KVMapSettings.Change...) async throws {
     let members: [String: String] = Dictionary(changes.map(\.member)) { $1 }
     let body: String = #"{"patch":{\#(members.map { "\"\($0)\":\($1)" }.sorted().joined(separator: ","))}}"#
-    _ = try await client.call(.setMapSettings, map: map, key: "-", value: Array(body.utf8), terms: ClientTerms())
+    try await sendSettings(Array(body.utf8))
+  }
+
+  private func sendSettings(_ body: [UInt8]) async throws {
+    var terms: ClientTerms = ClientTerms()
+    terms.once = client.retryKey(waits: true)
+    _ = try await client.call(.setMapSettings, map: map, key: "-", value: body, terms: terms)
   }
 }
 

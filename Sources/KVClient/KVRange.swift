@@ -78,6 +78,7 @@ extension KVMap {
     if concern != .majority { terms.concern = concern.frameConcern }
     var (total, next): (Int, String?) = (0, "")
     while let cursor: String = next {
+      terms.once = client.retryKey(waits: true)
       let answer: ClientAnswer = try await client.call(
         .deleteKeys, map: map, key: selector, value: Array(cursor.utf8), terms: terms)
       let result: DeletionResult = try KVCoding.json(answer.bytes, as: DeletionResult.self)

@@ -117,7 +117,7 @@ package struct ClientOperation: Sendable {
     isWrite = operation.isWrite && !terms.isReadOnly
     needsSessionKey = terms.once == .session
     isRepeatable =
-      !isWrite || operation == .touch || operation == .setMapSettings || operation == .deleteKeys || terms.once != nil
+      !isWrite || operation == .touch || operation == .setMapSettings || terms.once != nil
       || !terms.idempotencyKey.isEmpty
     let mayWait: Bool = !isWrite || operation == .put || operation == .takeMessages
     // A request with a range is answered as soon as it is accepted.

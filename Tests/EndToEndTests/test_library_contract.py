@@ -87,6 +87,29 @@ class Tunnel(Proxy):
         super().__exit__(*details)
 
 
+class DelayingTunnel(Tunnel):
+    """Holds back the next request that contains `marker`, and disconnects its client but not the node."""
+
+    marker = held = None
+
+    def deliver(self):
+        self.has_response = False
+        self.held[0].sendall(self.held[1])
+        until(lambda: self.has_response, "the node answers the late request")
+
+    def _forward(self, source, destination, is_request):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 16):
+                if is_request and self.marker and self.marker in data:
+                    self.marker, self.held = None, (destination, data)
+                    return self._shut(source)
+                if self.held and source is self.held[0]:
+                    self.has_response = True
+                else:
+                    destination.sendall(data)
+        self._shut(source, destination)
+
+
 def behind(library, *tunnels, **options):
     addresses = [tunnel.address for tunnel in tunnels]
     return Driver(library, http=addresses, peer=addresses, **options)
@@ -161,6 +184,22 @@ def test_a_write_whose_response_is_lost_is_retried_unless_the_client_has_opted_o
                 assert failure(kv.increment, map="m", key="counter", by="1")[0] == "unknown"
             tunnel.lose_response_to(b"counter")
             assert kv.get(map="m", key="counter") == "2"
+
+
+@pytest.mark.parametrize("op, fields", [
+    ("delete_prefix", {"prefix": "k"}), ("touch", {"key": "k", "ttl": 60_000}), ("configure", {"mode": "atomic"})])
+def test_a_first_attempt_that_arrives_after_its_retry_changes_nothing(each, op, fields):
+    @each
+    def _(library):
+        with running() as node, DelayingTunnel(library, node) as tunnel, behind(library, tunnel) as kv:
+            kv.set(map="delayed", key="k", value="old")
+            tunnel.marker = b"delayed"
+            getattr(kv, op)(map="delayed", **fields)
+            assert node.call("PUT", "/v1/maps/delayed", '{"mode":"replicated"}').status == 200
+            assert node.call("PUT", "/v1/maps/delayed/k", "new").status < 300
+            tunnel.deliver()
+            stored = node.call("GET", "/v1/maps/delayed/k")
+            assert (stored.status, stored.body, stored.header("kvd-ttl")) == (200, b"new", None)
 
 
 def test_errors_have_the_code_of_the_node(each):

@@ -2,7 +2,9 @@
 
 import io as streams
 import os
+import signal
 import struct
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import quote
 
 import pytest
@@ -58,6 +60,48 @@ def test_an_acknowledged_write_is_never_applied_again(nodes, key, session):
             assert node.call("POST", target, body, session(first, first)).problem(422)["code"] == "acknowledged"
     assert nodes[0].call("GET", f"{key}?read=linearizable").body == b"2"
     assert len(call(nodes[0], "GET", f"/v1/logs{key}")["messages"]) == 6
+
+
+def test_a_duplicate_of_a_deletion_or_of_settings_changes_nothing(nodes, map_path):
+    requests = [("DELETE", f"{map_path}?prefix=a", b""), ("PUT", map_path, b'{"ttl":"1s"}'), ("DELETE", map_path, b"")]
+    for method, target, body in requests:
+        headers = {"Idempotency-Key": map_path}
+        assert nodes[0].call(method, target, body, headers).status == 200
+        configure(nodes[0], map_path, ttl="1h")
+        assert nodes[0].call("PUT", f"{map_path}/a", b"newer").status < 300
+        for node in nodes:
+            assert node.call(method, target, body, headers).status == 200
+        assert nodes[1].call("GET", f"{map_path}/a?read=linearizable").body == b"newer"
+        assert call(nodes[1], "GET", map_path)["settings"]["ttl"] == "1h"
+
+
+def test_a_deletion_that_was_paused_half_way_spares_later_writes(io):
+    paths, headers = [f"/v1/maps/m/a{number}" for number in range(30_000)], {"Idempotency-Key": "once"}
+    with settled_nodes(io, 3, memory="128MiB") as nodes, nodes[0].connect() as first:
+        assert set(pipelines.put_all(nodes[1], paths, b"old")) == {201}
+        first.send(request("DELETE", "/v1/maps/m?prefix=a", b"", headers))
+        until(lambda: nodes[0].call("GET", paths[0]).status == 404, "the deletion begins", every=0)
+        nodes[0].process.send_signal(signal.SIGSTOP)
+        try:
+            until(lambda: nodes[1].call("DELETE", "/v1/maps/m?prefix=a", b"", headers).status == 200,
+                  "a retry has finished", 30)
+            assert set(pipelines.put_all(nodes[1], paths, b"new")) == {201}
+        finally:
+            nodes[0].process.send_signal(signal.SIGCONT)
+        first.response()
+        assert call(nodes[1], "GET", "/v1/maps/m?count=true&read=linearizable")["count"] == len(paths)
+
+
+def test_a_deletion_with_a_key_removes_a_value_that_keeps_changing(nodes, map_path):
+    with ThreadPoolExecutor(1) as pool:
+        for attempt in range(5):
+            path = f"{map_path}/a{attempt}"
+            assert nodes[0].call("PUT", path, b"1000000000").status == 201
+            writer = pool.submit(pipelines.statuses, nodes[1], [request("POST", f"{path}?op=incr")] * 5000, 10)
+            assert nodes[2].call("DELETE", f"{map_path}?prefix=a", b"", {"Idempotency-Key": path}).status == 200
+            writer.result()
+            left = nodes[0].call("GET", f"{path}?read=linearizable")
+            assert left.status == 404 or int(left.body) <= 5000
 
 
 def test_the_results_of_a_busy_producer_are_not_data(start):
@@ -144,3 +188,18 @@ def test_one_client_cannot_use_up_the_memory_for_results(io, session):
             for headers in {"Idempotency-Key": f"quiet-{n}"}, session(n, n):
                 assert nodes[n % 3].call("POST", f"/{n}?op=incr", b"", headers).status == 200
         assert len(nodes[0].events_named("no memory for more idempotency keys")) == 1
+
+
+@pytest.mark.extended
+def test_sessions_that_never_acknowledge_cannot_use_up_the_memory_for_results(start, session):
+    node, keys = start("--cores", "1", memory="32MiB"), [b"%d" % n for n in range(1000)]
+
+    def is_refused():
+        first_key = f"kvd~{os.urandom(6).hex()}{1:08x}{1:08x}"
+        return 4 in batch(node, "op=put", keys, keys, {"Idempotency-Key": first_key})[1]
+
+    until(is_refused, "the short-lived clients are refused", 25, every=0)
+    for n in range(1, 100):
+        is_refused()
+        for headers in {"Idempotency-Key": f"quiet-{n}"}, session(n, n):
+            assert node.call("POST", f"/{n}?op=incr", b"", headers).status == 200

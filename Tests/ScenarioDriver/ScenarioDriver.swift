@@ -86,6 +86,8 @@ import Synchronization
         key, to: request.value!, if: request.condition, concern: request.writeConcern, ttl: request.timeToLive)
       return .string(revision.description)
     case ("delete", _): return .bool(try await map.remove(key))
+    case ("touch", _): return .bool(try await map.touch(key, ttl: request.timeToLive!))
+    case ("delete_prefix", _): return .number(try await map.removeAll(prefix: request.prefix!))
     case ("increment", _):
       return .string(String(try await map.increment(key, by: Int(request.by!)!, max: request.max.flatMap { Int($0) })))
     case ("get_many", _): return .array(try await map.values(for: request.keys!).map { JSON($0) })

@@ -119,14 +119,20 @@ export class Operation {
     return this.code === Code.batch || ((this.conditions?.bounds?.[16] ?? 0) & RETURN_VALUE) !== 0;
   }
 
-  /** Touches, settings, range deletions and acknowledgements can be repeated without a key. */
+  /** Some writes are retried without a key, since a repetition does no harm or its key would limit the result. */
   protectionFor(isIdempotent: boolean): Protection {
     const { code } = this;
     if (this.sequence !== 0) return Protection.ordinaryKey;
-    if (!this.isWrite || code === Code.touch || code === Code.configure) return Protection.unneeded;
-    if (code === Code.deleteKeys || code === Code.updateMessages) return Protection.unneeded;
-    if (!isIdempotent) return Protection.none;
-    return code === Code.send ? Protection.ordinaryKey : Protection.sessionKey;
+    if (!this.isWrite || code === Code.updateMessages) return Protection.unneeded;
+    if (code === Code.touch && (this.returnsValues || this.hasRevision)) return Protection.unneeded;
+    if (!isIdempotent) return code === Code.touch || code === Code.configure ? Protection.unneeded : Protection.none;
+    const mayWait = code === Code.send || code === Code.configure || code === Code.deleteKeys;
+    return mayWait ? Protection.ordinaryKey : Protection.sessionKey;
+  }
+
+  /** Whether it applies only to one revision of its key. */
+  private get hasRevision(): boolean {
+    return (this.conditions?.revision?.readUIntLE(8, 6) ?? 0) > 0;
   }
 
   /** Operations with the same number from `nextSequence` count as attempts of one write. */

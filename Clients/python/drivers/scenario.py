@@ -66,6 +66,10 @@ class Driver:
                 return [key async for key in self.iterate(values.keys(request["prefix"]))]
             case "configure":
                 await call(values.configure, mode=request["mode"])
+            case "touch":
+                return await call(values.touch, key, ttl)
+            case "delete_prefix":
+                return await call(values.delete_prefix, request["prefix"])
             case "transfer":
                 amount = int(request["amount"])
                 await call(values.batch, [kvd.Increment(request["from"], -amount, min=0),

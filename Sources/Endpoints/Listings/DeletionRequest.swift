@@ -14,6 +14,8 @@ struct DeletionRequest {
   private(set) var limit: Int = .max
   /// Those of each deletion.
   private(set) var options: OperationOptions = OperationOptions()
+  /// Nil without an idempotency key.
+  private(set) var fence: RetryFence?
 
   init(_ name: UnsafeRawBufferPointer, _ http: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
     map = name.equals("default") ? [] : Array(name)
@@ -37,6 +39,7 @@ struct DeletionRequest {
       }
     }
     options = template.options
+    fence = try RetryFence(http, request: [map, listing.prefix, cursor], &context)
     guard listing.prefix.isEmpty else { return }
     if http.head.pointee.hasQuery {
       // Any part of a script's query may be an unset variable.
@@ -48,7 +51,7 @@ struct DeletionRequest {
   }
 
   /// Reads the operation `deleteKeys`.
-  init(_ operation: UnsafePointer<Operation>) throws(Problem) {
+  init(_ operation: UnsafePointer<Operation>, _ context: inout some TaskHost) throws(Problem) {
     let key: KeyRef = operation.pointee.key
     (map, limit) = (Array(KeyRef.unmarked(UnsafeRawBufferPointer(start: key.map, count: key.mapCount))), 10_000)
     guard key.name.equals("*") || key.name.starts("/") && key.keyCount > 1 else { throw .emptyPrefix }
@@ -57,6 +60,7 @@ struct DeletionRequest {
       (options.concern, options.sync) = (operation.pointee.concern, operation.pointee.options.sync)
     }
     try resume(at: operation.pointee.body)
+    fence = RetryFence(operation, &context)
   }
 
   /// The `after` with which the deletion continues: the digit of the step, and the cursor of its listing.

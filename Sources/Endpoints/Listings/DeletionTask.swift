@@ -6,7 +6,8 @@ import Wire
 /// Lists keys at their owners, and deletes them like a client would. So watchers, workers and copies see ordinary
 /// deletions.
 ///
-/// A synced request also relies on the keys that it did not find, so it ends with a `SyncBarrier`.
+/// A synced request also relies on the keys that it did not find, so it ends with a `SyncBarrier`. One with an
+/// idempotency key checks its `RetryFence` after each page, and deletes only the revisions that it has listed.
 final class DeletionTask: RangeClient {
   private enum Step {
     /// The keys that are stored under this name.
@@ -19,7 +20,7 @@ final class DeletionTask: RangeClient {
   private var request: DeletionRequest
   private let steps: [Step]
   private var reader: RangeReader?
-  private var nextElement: Int = DeletionTask.barrierElement + 1
+  private var nextElement: Int = DeletionTask.fenceElement + 1
   /// The keys to delete next, from `offset` on.
   private var page: RangePage = RangePage()
   private var offset: Int = 0
@@ -28,9 +29,21 @@ final class DeletionTask: RangeClient {
   /// Nil unless the request is synced.
   private var barrier: SyncBarrier?
   private var hasResetSettings: Bool = false
+  /// The request as it came, and as it was before the current page with the keys listed by then.
+  private let original: DeletionRequest
+  private var beforePage: (request: DeletionRequest, listed: Int)
+  /// Whether a key of the page has changed since it was listed, and how often in a row a page was listed again.
+  private var isPageOutdated: Bool = false
+  private var relistings: Int = 0
+  private var isClosingFence: Bool = false
+  /// Whether another attempt of this request has finished.
+  private var isDuplicate: Bool = false
 
   private static var writeElement: Int { 0 }
   private static var barrierElement: Int { 1 }
+  private static var fenceElement: Int { 2 }
+  /// After this many, a key that changes all the time is deleted without a condition.
+  private static var maximumRelistings: Int { 3 }
   /// The deletions that one task has in flight, and the tasks of one core.
   private static var window: Int { 64 }
   private static var maximumTasks: Int { 128 }
@@ -43,7 +56,7 @@ final class DeletionTask: RangeClient {
       request.map.isEmpty ? [] : [KeyRef.atomicMark, KeyRef.cacheMark].map { .keys([$0] + request.map) }
     let visible: [UInt8] = request.map.withUnsafeBytes { Array(context.maps.marked($0)) }
     steps = request.listing.prefix.isEmpty ? [.keys(request.map)] + modes + [.settings] + modes : [.keys(visible)]
-    self.request = request
+    (self.request, original, beforePage) = (request, request, (request, 0))
     if request.listing.prefix.isEmpty { self.request.listing.order = .place }
     guard request.step < steps.count else { throw .badCursor }
     // The setting needs disks only for keys, so that an empty map can be deleted in a cluster without them.
@@ -67,11 +80,16 @@ final class DeletionTask: RangeClient {
 
   func resume(_ context: inout some TaskHost) {
     if let reader { return handle(reader.resume(self, &context), &context) }
-    guard failure == nil else { return finish(&context) }
+    guard failure == nil, !isDuplicate, !isClosingFence else { return finish(&context) }
     guard offset == page.records.count else { return deleteKeys(&context) }
+    relistings = isPageOutdated ? relistings + 1 : 0
+    if exchange(&isPageOutdated, with: false) { (request, listed) = beforePage }
     guard request.step < steps.count, listed < request.limit else {
-      return barrier?.isSubmitted == false ? submitBarrier(&context) : finish(&context)
+      if barrier?.isSubmitted == false { return submitBarrier(&context) }
+      isClosingFence = true
+      return submitFence(&context)
     }
+    beforePage = (request, listed)
     do { try begin(steps[request.step], &context) } catch {
       failure = SavedFailure(OperationResult(error))
       finish(&context)
@@ -79,13 +97,30 @@ final class DeletionTask: RangeClient {
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
-    guard element <= Self.barrierElement else {
+    guard element <= Self.fenceElement else {
       return handle(reader?.receive(result, element: element, self, &context), &context)
     }
-    if result.status == .noContent { deleted += 1 }
-    let expected: Status = element == Self.barrierElement ? .conditionFailed : .notFound
-    if result.status.isError, result.status != expected, failure == nil { failure = SavedFailure(result) }
+    switch (element, result.status) {
+    case (Self.fenceElement, _) where RetryFence.state(result) == .closed: isDuplicate = true
+    case (Self.fenceElement, .conditionFailed), (Self.barrierElement, .conditionFailed), (Self.writeElement, .notFound):
+      break
+    case (Self.writeElement, .conditionFailed) where isConditional: isPageOutdated = true
+    case (_, .noContent): deleted += 1
+    default: if result.status.isError, failure == nil { failure = SavedFailure(result) }
+    }
     endWrite(&context)
+  }
+
+  private var isConditional: Bool { request.fence != nil && relistings < Self.maximumRelistings }
+
+  /// Resumes the task once the fence, if any, has answered.
+  private func submitFence(_ context: inout some TaskHost) {
+    guard let fence: RetryFence = request.fence else { return context.tasks.wake(id) }
+    pending += 1
+    let target: ReplyTarget = target(element: Self.fenceElement, &context)
+    if let result: OperationResult = fence.submit(closes: isClosingFence, replyTo: target, &context) {
+      receive(result, element: Self.fenceElement, &context)
+    }
   }
 
   private func endWrite(_ context: inout some TaskHost) {
@@ -110,6 +145,7 @@ final class DeletionTask: RangeClient {
       (page, offset, listed) = (found, 0, listed + found.count)
       request.listing.after = found.next.map { request.listing.cursor(at: $0, of: finished.query) } ?? []
       if found.next == nil { request.step += 1 }
+      if found.count > 0 { return submitFence(&context) }
     }
     context.tasks.wake(id)
   }
@@ -123,7 +159,10 @@ final class DeletionTask: RangeClient {
   private func delete(_ record: RecordView, _ context: inout some TaskHost) {
     var operation: Operation = Operation(kind: .delete, key: KeyRef(map: record.map, key: record.key))
     // A cache has neither copies nor a journal.
-    if record.map.first != KeyRef.cacheMark { (operation.hasOptions, operation.options) = (true, request.options) }
+    if record.map.first != KeyRef.cacheMark {
+      (operation.hasOptions, operation.options) = (true, request.options)
+      if isConditional { operation.options.ifMatch = context.turn.scratch.tag(record.tag(in: operation.key.partition)) }
+    }
     context.maps.noteCheck(record.map, &operation)
     send(&operation, element: Self.writeElement, &context)
   }
@@ -157,6 +196,7 @@ final class DeletionTask: RangeClient {
       return context.tasks.wake(id)
     }
     let task: MapSettingsTask = try MapSettingsTask(name, .remove, sync: request.options.sync, &context)
+    (task.fence, task.closesFence) = (request.fence, false)
     task.replyTo = target(element: Self.writeElement, &context)
     (pending, hasResetSettings) = (pending + 1, true)
     task.start(&context)
@@ -165,7 +205,9 @@ final class DeletionTask: RangeClient {
   private func finish(_ context: inout some TaskHost) {
     context.state.deletions -= 1
     context.tasks.remove(id)
-    let isFinished: Bool = request.step == steps.count
+    // It is unknown where a limit has stopped the other attempt, so the client continues from the same cursor.
+    if isDuplicate { request = original }
+    let isFinished: Bool = request.step == steps.count || isDuplicate && request.limit == .max
     var json: JSONWriter = JSONWriter()
     json.object {
       $0.add("deleted", deleted)
@@ -184,7 +226,7 @@ final class DeletionTask: RangeClient {
         : String(decoding: cause.message, as: UTF8.self)
       result = OperationResult(context.turn.problem(status, progress + reason))
     }
-    if failure == nil, isFinished, request.listing.prefix.isEmpty {
+    if failure == nil, isFinished, !isDuplicate, request.listing.prefix.isEmpty {
       context.shard.log(.notice, "the map was deleted", type: "MAP") {
         $0.add("map", request.map.isEmpty ? "default" : String(decoding: request.map, as: UTF8.self))
       }

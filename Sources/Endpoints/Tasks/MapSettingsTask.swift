@@ -11,17 +11,26 @@ final class MapSettingsTask: RequestTask {
   private enum Phase {
     /// Nothing has been proposed yet.
     case initial
+    /// Has read the current settings, and waits for the answer of the fence.
+    case checking
+    /// May propose the change.
+    case checked
     /// Waits for the topology to show the result of the proposal.
     case proposed
     /// Another node has made the change. Waits for a topology that includes it.
     case following
     /// Waits for this many cores and nodes to confirm that they have the settings.
     case confirming(Int)
+    /// Waits until the fence is closed.
+    case closing
   }
 
   var id: UInt32 = 0
   /// Gets the result; set it before `start`.
   var replyTo = ReplyTarget.nobody
+  /// Set these before `start` too. The deletion of a map closes its fence by itself.
+  var fence: RetryFence?
+  var closesFence: Bool = true
   /// When it stops waiting for the topology (monotonic nanoseconds).
   let deadline: UInt64
   /// While it is proposed, the entry has the version that it replaces.
@@ -100,6 +109,7 @@ final class MapSettingsTask: RequestTask {
         let sync: SyncMode = operation.pointee.hasOptions ? operation.pointee.options.sync : .inherited
         task = try MapSettingsTask(
           map, SettingsChange(frame: context.turn.scratch.plainJSON(body)), sync: sync, &context)
+        task.fence = RetryFence(operation, &context)
       } else if operation.pointee.isRelayed, body.count == 8 {
         task = try MapSettingsTask(map, awaiting: UInt64(littleEndian: body.loadUnaligned(as: UInt64.self)), &context)
       } else {
@@ -134,12 +144,18 @@ final class MapSettingsTask: RequestTask {
       if current.version == 0, context.cluster.permits(.reclaimedNames) {
         entry.settings.version = context.maps.entries.highestVersion
       }
+      if let fence { return submit(fence, in: .checking, &context) }
     }
     switch phase {
-    case .initial where context.cluster.view == nil:
+    case .checked where current.version > entry.settings.version && context.monotonic < deadline:
+      phase = .initial
+      resume(&context)
+    case .checked where context.tasks.waitingForView.count >= ClusterLimits.mapRequests:
+      finish(OperationResult(.overloaded), &context)
+    case .initial where context.cluster.view == nil, .checked where context.cluster.view == nil:
       entry.settings.version = context.maps.nextVersion(on: context.index)
       distribute(toOtherNodes: false, &context)
-    case .initial:
+    case .initial, .checked:
       phase = .proposed
       context.tasks.waitForView(id, until: deadline)
       context.shard.propose(.setMap(entry))
@@ -158,7 +174,16 @@ final class MapSettingsTask: RequestTask {
     case .following:
       entry.settings = current
       distribute(toOtherNodes: false, &context)
-    case .confirming: preconditionFailure("only results continue it")
+    case .checking, .confirming, .closing: preconditionFailure("only results continue it")
+    }
+  }
+
+  private func submit(_ fence: RetryFence, in next: Phase, _ context: inout some TaskHost) {
+    phase = next
+    let closes: Bool = if case .closing = next { true } else { false }
+    let target: ReplyTarget = .task(id, element: 0, client: nil)
+    if let result: OperationResult = fence.submit(closes: closes, replyTo: target, &context) {
+      receive(result, element: 0, &context)
     }
   }
 
@@ -216,9 +241,22 @@ final class MapSettingsTask: RequestTask {
 
   /// A node that fails to confirm is ignored: the change is committed, and it gets it with the topology.
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
-    guard case .confirming(let missing) = phase else { preconditionFailure("a result that was not requested") }
-    phase = .confirming(missing - 1)
-    if missing == 1 { finish(Self.result(entry, &context), &context) }
+    switch (phase, RetryFence.state(result)) {
+    case (.confirming(let missing), _) where missing > 1: phase = .confirming(missing - 1)
+    case (.confirming, _):
+      if closesFence, let fence { return submit(fence, in: .closing, &context) }
+      finish(Self.result(entry, &context), &context)
+    case (.checking, .open):
+      phase = .checked
+      context.tasks.wake(id)
+    case (.checking, .closed):
+      entry.settings = entry.name.withUnsafeBytes { context.maps.settings(of: $0) }
+      finish(Self.result(entry, &context), &context)
+    case (.checking, .unknown): finish(result, &context)
+    case (.closing, .unknown): finish(OperationResult(.settingsUnknown), &context)
+    case (.closing, _): finish(Self.result(entry, &context), &context)
+    default: preconditionFailure("a result that was not requested")
+    }
   }
 
   private static func result(_ entry: MapEntry, _ context: inout some TaskHost) -> OperationResult {

@@ -95,7 +95,7 @@ extension Keyspace {
       } else if revision == FrameRevision.present {
         operation.pointee.options.ifMatch = anyTag(&shard)
       } else {
-        operation.pointee.options.ifMatch = tag(revision, &shard)
+        operation.pointee.options.ifMatch = shard.turn.scratch.tag(revision)
       }
     }
     if let minimum = view.minimum {
@@ -164,12 +164,14 @@ extension Keyspace {
   private mutating func anyTag(_ shard: inout Shard) -> UnsafeRawBufferPointer {
     shard.turn.scratch.copy([UInt8(ascii: "*")])
   }
+}
 
+extension Scratch {
   /// The revision as an ETag.
-  private mutating func tag(_ revision: Revision, _ shard: inout Shard) -> UnsafeRawBufferPointer {
+  package mutating func tag(_ revision: Revision) -> UnsafeRawBufferPointer {
     var text: [UInt8] = [UInt8(ascii: "\"")]
     appendRevision(revision, to: &text)
     text.append(UInt8(ascii: "\""))
-    return shard.turn.scratch.copy(text)
+    return copy(text)
   }
 }

@@ -399,8 +399,9 @@ class KeyOperations(Generic[V]):
         return (yield from self._send_settings("PATCH", changes, self._core.deadline(timeout)))
 
     def _send_settings(self, method: str, fields: dict[str, object], deadline: float) -> Op[Settings]:
-        return self._parse_settings((yield from self._core.call(
-            Call(_WRITE_SETTINGS, method, self._path, "", deadline, body=dumps(fields).encode()))))
+        call = Call(_WRITE_SETTINGS, method, self._path, "", deadline, self._core.ordinary_key(),
+                    body=dumps(fields).encode())
+        return self._parse_settings((yield from self._core.call(call)))
 
 
 def _exists(response: Response) -> bool:

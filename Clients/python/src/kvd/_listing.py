@@ -122,9 +122,9 @@ class ListingOperations(KeyOperations[V]):
         while True:
             deadline = self._core.deadline(timeout)
             kind = Kind("deletion", _has_count, is_write=True, has_timeout=False, wait=deadline - monotonic())
+            call = Call(kind, "DELETE", self._path, query + parameter("after", cursor), deadline)
             try:
-                response = yield from self._core.call(
-                    Call(kind, "DELETE", self._path, query + parameter("after", cursor), deadline))
+                response = yield from self._core.write_with_key(call, self._core.ordinary_key())
             except UnavailableError as error:
                 if not total:
                     raise
