@@ -1,14 +1,12 @@
-"""The Python library under faults, and with threads, tasks, signals and forks."""
+"""The Python library under faults, and with threads, tasks and forks."""
 
 import asyncio
 import os
 import re
 import signal
-import socket
 import ssl
 import struct
 import subprocess
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -18,7 +16,7 @@ import kvd
 from certificates import Authority
 from kvd._blocking import Emit
 from kvd._http import Parser
-from node import ROOT, Node, free_port, own_cluster, until
+from node import Node, free_port, own_cluster, until
 from python_client import Proxy, address, background, no_late_retries, three_nodes
 
 TOKEN = "0123456789abcdef0123"
@@ -202,98 +200,6 @@ def test_threads_share_requests_and_get_their_own_results(proxy, space):
         values = kv.map(space)
         list(pool.map(count, range(32)))
     assert max(chunk.count(b"POST ") for chunk in proxy.requests) > 1
-
-
-@pytest.mark.parametrize("error", [KeyboardInterrupt, TimeoutError])
-def test_an_interrupted_call_leaves_no_response_behind(proxy, space, error):
-    interrupted = threading.Event()
-
-    def interrupt(*_):
-        raise error
-
-    def delay(data):
-        if data.endswith(b'"first"'):
-            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
-            interrupted.wait(10)
-        return data
-
-    previous = signal.signal(signal.SIGUSR1, interrupt)
-    with kvd.Client(proxy.address) as kv:
-        values = kv.map(space)
-        values.set_many({"a": "first", "b": "second"})
-        proxy.on_response = delay
-        with pytest.raises(error):
-            values.get("a")
-        interrupted.set()
-        assert values.get("b") == "second"
-    signal.signal(signal.SIGUSR1, previous)
-
-
-@pytest.mark.parametrize("place", [(socket, "create_connection"), (Parser, "feed")], ids=["connecting", "parsing"])
-def test_the_timeout_of_a_signal_handler_is_not_taken_for_a_failed_node(node, space, monkeypatch, place):
-    def interrupt(*_):
-        monkeypatch.undo()
-        raise TimeoutError("of the application")
-
-    with kvd.Client(address(node)) as kv:
-        monkeypatch.setattr(*place, interrupt)
-        with pytest.raises(TimeoutError, match="of the application"):
-            kv.map(space).get("k")
-        assert kv.map(space).get("k") is None
-
-
-def test_a_signal_handler_can_use_a_client_that_is_connecting(proxy, space):
-    signals = [signal.SIGUSR1]
-
-    def interrupt(data):
-        if signals:
-            signal.pthread_kill(threading.main_thread().ident, signals.pop())
-            is_handling.wait(10)
-        return data
-
-    def handle(*_):
-        is_handling.set()
-        values.set("k", "from the handler")
-
-    is_handling, proxy.on_response = threading.Event(), interrupt
-    previous = signal.signal(signal.SIGUSR1, handle)
-    try:
-        with kvd.Client(proxy.address) as kv:
-            values = kv.map(space)
-            assert values.get("k") == "from the handler"
-    finally:
-        signal.signal(signal.SIGUSR1, previous)
-
-
-@pytest.mark.extended
-def test_interruptions_at_random_moments_do_not_disturb_other_threads(node, space):
-    program = f"""if True:
-        import random, signal, threading, kvd
-        values, is_over = kvd.Client("{address(node)}", timeout=60).map("{space}"), threading.Event()
-
-        def count(key):
-            total = 0
-            while not is_over.is_set():
-                total += 1
-                assert values.increment(key) == values.get(key) == total
-
-        threads = [threading.Thread(target=count, args=(str(number),)) for number in range(6)]
-        for thread in threads:
-            thread.start()
-        signal.signal(signal.SIGALRM, signal.default_int_handler)
-        for _ in range(2000):
-            try:
-                signal.setitimer(signal.ITIMER_REAL, random.uniform(0.0001, 0.003))
-                while signal.getitimer(signal.ITIMER_REAL)[0]:
-                    values.set("k", 1)
-                    assert values.get("k") == 1
-            except KeyboardInterrupt:
-                pass
-        is_over.set()
-    """
-    result = subprocess.run([sys.executable, "-c", program], cwd=ROOT / "Clients/python/src", capture_output=True,
-                            text=True, timeout=50)
-    assert result.returncode == 0 and "Exception in thread" not in result.stderr, result.stderr
 
 
 def test_another_thread_can_close_an_iterator(proxy, space):

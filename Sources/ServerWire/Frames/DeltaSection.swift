@@ -11,10 +11,13 @@ package struct Delta: Equatable {
     case relayed(session: UInt64, request: UInt64, index: UInt16)
   }
 
-  /// Bytes between two changes: their offsets in the base and in the new value, and their number.
+  /// Unchanged bytes between two changes.
   package struct Run: Equatable, Sendable {
+    /// Their offset in the base.
     package let source: Int
+    /// Their offset in the new value.
     package let target: Int
+    /// Their number.
     package let count: Int
 
     package init(source: Int, target: Int, count: Int) {
