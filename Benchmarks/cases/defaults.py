@@ -15,6 +15,7 @@ from typing import Any
 from harness import clusters, replay, scripted, servers
 from harness.costs import Cost, cost
 from harness.load import MILLION, Load, fill, measure
+from harness.profile import profile_while
 from harness.results import Result, Samples, at_least, at_most, format_number
 
 EIGHT, ALL, ONE = "kvd, 8 cores", "kvd, 8 cores, --threads all", "kvd, 1 core"
@@ -36,6 +37,7 @@ class Comparison:
         self.servers = {name: stack.enter_context(start()) for name, start in starts.items() if options.has(name)}
         self._seeds = itertools.count(2)
         self._title = ""
+        self._send: Callable[[str], int] = lambda _: 0
         self._costs: dict[str, list[Cost]] = {}
 
     def fill(self) -> None:
@@ -61,7 +63,7 @@ class Comparison:
 
     def run(self, title: str, send: Callable[[str], int]) -> None:
         """Adds a row for each server. Later bars refer to this run."""
-        self._title, self._costs = title, {name: [] for name in self.servers}
+        self._title, self._send, self._costs = title, send, {name: [] for name in self.servers}
         for number in range(self.rounds):
             for name in list(self.servers)[::-1 if number % 2 else 1]:
                 self._costs[name].append(cost(self.servers[name], partial(send, name)))
@@ -74,10 +76,14 @@ class Comparison:
         return Samples([getattr(each, field) for each in self._costs[name]])
 
     def require(self, mine: str, other: str, ratio: float, field: str = "cpu") -> None:
-        """Requests per CPU-second, relative to another server."""
-        if other in self.servers:
-            ratios = self.samples(other, field).over(self.samples(mine, field))
-            self.result.bars.append(at_least(f"{self._title}: {mine}, to {other}", ratios, ratio))
+        """Requests per CPU-second, relative to another server. A missed bar gets a profile."""
+        if other not in self.servers:
+            return
+        ratios = self.samples(other, field).over(self.samples(mine, field))
+        self.result.bars.append(bar := at_least(f"{self._title}: {mine}, to {other}", ratios, ratio))
+        if not bar.met and field == "cpu" and self.options.profiles:
+            profile = profile_while(self.servers[mine], lambda: [self._send(mine) for _ in range(3)])
+            self.result.explain(profile, bar.text, [bar])
 
     def limit(self, name: str, **most: float) -> None:
         for field, count in most.items():
