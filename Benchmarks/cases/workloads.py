@@ -108,36 +108,45 @@ def ycsb(comparison: Comparison) -> None:
     comparison.result.notes.append("The case `ranges` has YCSB E.")
 
 
-def light_load(comparison: Comparison) -> None:
-    def idle(name: str) -> int:
+def idle(comparison: Comparison) -> None:
+    def wait(name: str) -> int:
         time.sleep(comparison.seconds)
         return len(comparison.servers[name].members)
 
+    comparison.seconds = comparison.options.pick(1, 1, 0.05)
+    comparison.run("one idle second of a node", wait)
+
+
+def light_load(comparison: Comparison) -> None:
     prepare(comparison, 100_000, 100)
     comparison.rounds, comparison.seconds = comparison.options.pick(5, 3, 1), comparison.options.pick(3, 2, 0.05)
     for title, load in (("PUT", PUT), ("GET", GET)):
         comparison.load(f"{title} at 1,000 per second", load.but(rate=1000))
         comparison.require(EIGHT, VALKEY, 1.0)
-    comparison.seconds = comparison.options.pick(1, 1, 0.05)
     comparison.rounds = comparison.options.pick(15, 9, 1)
-    comparison.run("one idle second of a node", idle)
+    idle(comparison)
     comparison.require(EIGHT, VALKEY, 1.0)
     comparison.require(EIGHT, BASELINE, round(1 / 0.7, 2), "switches")
 
 
 def more_nodes(comparison: Comparison) -> None:
+    """More nodes divide the same requests among more links. Deep pipelines show the cost with full frames."""
     prepare(comparison, 100_000, 100)
     three, *larger = comparison.servers
-    for title, load in (("PUT", PUT), ("PUT at the owner", PUT.but(to_owners=True)), ("GET", GET)):
+    loads = {"PUT": PUT, "PUT at the owner": PUT.but(to_owners=True), "PUT, 64 pipelined": PUT.but(pipeline=64),
+             "PUT at the owner, 64 pipelined": PUT.but(to_owners=True, pipeline=64), "GET": GET}
+    for title, load in loads.items():
         comparison.load(title, load)
         for name in larger:
             comparison.require(name, three, 0.8)
+    comparison.rounds = comparison.options.pick(5, 3, 1)
+    idle(comparison)
 
 
-def sizes_case(name: str, *counts: int) -> Case:
+def sizes_case(name: str, counts: tuple[int, ...], cores: int) -> Case:
     starts: dict[str, Callable[[], Any]] = {
-        f"{count} nodes": partial(clusters.kvd_nodes, count, "256MiB", threads=8, seconds=120) for count in counts}
-    return Case(name, f"Clusters of {', '.join(map(str, counts))} nodes", starts, more_nodes)
+        f"{count} nodes": partial(clusters.kvd_nodes, count, "256MiB", threads=cores, seconds=120) for count in counts}
+    return Case(name, f"Clusters of {', '.join(map(str, counts))} nodes with {cores} cores", starts, more_nodes)
 
 
 KVD: dict[str, Callable[[], Any]] = {EIGHT: partial(clusters.kvd_nodes, threads=8)}
@@ -155,6 +164,7 @@ CASES = [
     Case("replicated-batch", "Batches on three nodes, per key", PAIR,
          partial(replayed, "batch of 100", replay.batch, 1.2)),
     Case("light-load", "Light load on three nodes", WITH_BASELINE, light_load),
-    sizes_case("six-nodes", 3, 6),
-    sizes_case("thirty-nodes", 3, 12, 30),
+    sizes_case("six-nodes", (3, 6), cores=8),
+    # Two cores have as many shards as eight. With eight, the pings of 45 nodes would saturate the shared processor.
+    sizes_case("thirty-nodes", (3, 12, 30), cores=2),
 ]
