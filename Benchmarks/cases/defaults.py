@@ -166,9 +166,10 @@ def peak(comparison: Comparison) -> None:
 
 
 def peak_case(cores: int) -> Case:
-    starts: dict[str, Callable[[], Any]] = {"kvd": partial(clusters.kvd_nodes, threads=cores, options=ALL_THREADS)}
+    start = partial(clusters.kvd_nodes, threads=cores, options=ALL_THREADS)
+    starts: dict[str, Callable[[], Any]] = {"kvd": start}
     if baseline := os.environ.get("KVD_BASELINE"):
-        starts["baseline"] = partial(starts["kvd"], binary=baseline)
+        starts["baseline"] = partial(start, binary=baseline)
     return Case(f"peak-{cores}", f"Three nodes with {cores} active threads each, 400 connections", starts, peak)
 
 
