@@ -114,10 +114,9 @@ def measure_column(binary: Path, column: Column, rows: list[str]) -> dict[str, C
         small = {row: measure(node, row) for row in rows}
         grow(node, column, range(column.size, 10 * column.size))
         cells = {row: Cell(small[row], measure(node, row)) for row in rows}
-        # Background work, such as the first mark for each new watcher, can only add to a cost. So the lower of two
-        # measurements is more accurate.
+        # Background work can only add to a cost, so the lower of two measurements is more accurate.
         for row, cell in cells.items():
-            if cell.growth > MAXIMUM_GROWTH:
+            if MAXIMUM_GROWTH < cell.growth < 2 * MAXIMUM_GROWTH:
                 cell.large = min(cell.large, measure(node, row), key=total)
         node.check_bystanders()
     if IDLE in cells and cells[IDLE].is_violation:
