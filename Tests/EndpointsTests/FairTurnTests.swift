@@ -22,6 +22,26 @@ import Testing
     #expect(heavy.takeAnswers().count == 6000 && node.ask("GET", "/k").text == "6999")
   }
 
+  @Test("while many connections ask for reports, turns only read, and the reports follow in order")
+  func crowdOfReports() {
+    var crowd: [TestClient] = []
+    var answered: [Int] = []
+    func collect() { answered += crowd.indices.filter { !crowd[$0].takeAnswers().isEmpty } }
+    for _ in 0..<6 {
+      crowd += (0..<20).map { _ in node.connect() }
+      for client in crowd.suffix(20) { client.send(request("GET", "/v1/ring")) }
+      node.turn(0)
+      collect()
+    }
+    #expect(answered.count <= 1)
+    for _ in 0..<1000 where answered.count < crowd.count {
+      node.turn(0)
+      collect()
+    }
+    #expect(answered == Array(crowd.indices))
+    node.checkAtRest()
+  }
+
   @Test("one turn starts a bounded amount of large sends")
   func largeSends() {
     let value = String(repeating: "v", count: 400_000)

@@ -110,6 +110,10 @@ def status(session: Session) -> Rounds:
         session.client.call(request("GET", target)) for target in ("/metrics", "/v1/maps", "/v1/top")])
 
 
+def reports(session: Session) -> Rounds:
+    return session.concurrent(request("GET", "/v1/ring"), session.sizes.crowd)
+
+
 # MARK: Removals
 
 

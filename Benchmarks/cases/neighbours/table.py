@@ -102,6 +102,7 @@ GROUPS = {
                   bind(kvd.watched_puts, is_shared=False), bind(valkey.watched_puts, is_shared=False)),
         Neighbour("watched-key", "PUTs to {crowd:,} watchers",
                   bind(kvd.watched_puts, is_shared=True), bind(valkey.watched_puts, is_shared=True)),
+        Neighbour("reports", "/v1/ring on {crowd:,} connections", kvd.reports, valkey.reports),
         Neighbour("disconnect", "{crowd:,} watchers disconnect", kvd.watchers_disconnect, valkey.watchers_disconnect),
     ],
     "cache": [Neighbour("full-cache", "PUT of {evictor} MB that evicts", kvd.full_cache, valkey.full_cache)],

@@ -59,6 +59,10 @@ def status(session: Session) -> Rounds:
     return session.pipelined([command("INFO")])
 
 
+def reports(session: Session) -> Rounds:
+    return session.concurrent(command("INFO"), session.sizes.crowd)
+
+
 def delete_listed(session: Session, count: int) -> None:
     expect("deleted keys", sum(call(session, "DEL", *keys) for keys in scan(session, "old") if keys), count)
 

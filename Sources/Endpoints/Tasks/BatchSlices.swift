@@ -42,7 +42,7 @@ final class BatchRemainder: RequestTask {
 
   func resume(_ context: inout some TaskHost) {
     if context.connections.bursts.isReached, context.connections.find(batch.connection)?.pointee.elements ?? 0 > 0 {
-      return context.connections.bursts.waiting.append(.task(id))
+      return context.connections.bursts.waitingTasks.append(id)
     }
     do {
       try advance(&context)

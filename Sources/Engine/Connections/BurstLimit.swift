@@ -10,8 +10,8 @@ package struct BurstLimit {
   /// When the current ones stop counting (monotonic nanoseconds); `.max` below the limit. Pending operations cause a
   /// turn every few milliseconds, so it needs no timer.
   private var deadline: UInt64 = .max
-  /// The connections and tasks that continue once it is below the limit.
-  package var waiting: [CoreLedger.Owner] = []
+  /// The tasks that continue once it is below the limit.
+  package var waitingTasks: [UInt32] = []
 
   private static var operations: Int { 576 }
   private static var longestPause: UInt64 { 10_000_000 }
@@ -19,7 +19,7 @@ package struct BurstLimit {
   /// Whether clients that add many pending operations must wait.
   package var isReached: Bool { deadline != .max }
 
-  /// Returns whether `waiting` may continue now.
+  /// Returns whether waiting clients may continue now.
   @inline(__always)
   mutating func update(pending: Int, now: UInt64) -> Bool {
     if pending < baseline || now >= deadline { baseline = pending }

@@ -22,6 +22,17 @@ extension Connections {
     return true
   }
 
+  /// Removes the parked connection whose turn has come.
+  mutating func takeParked() -> ConnectionID? {
+    var waiting: ParkedConnections = exchange(&parked, with: ParkedConnections())
+    defer { parked = waiting }
+    return waiting.next(bursts) { find($0)?.pointee.isBursty == true }
+  }
+
+  /// Whether new input with much work has to be parked.
+  @inline(__always)
+  func defersWork(_ shard: borrowing Shard) -> Bool { shard.turn.inputBudget.isSpent || parked.areWaiting }
+
   /// Blocks a connection that is backed up, or parks it if the turn's budget is spent. Returns whether it did either.
   @inline(__always)
   mutating func mustStop(_ connection: UnsafeMutablePointer<Connection>, unparsed: Int, _ shard: inout Shard) -> Bool {
@@ -69,6 +80,6 @@ extension Connections {
       flush(connection, &shard)
       left -= before - connection.pointee.output.unsent
     }
-    hasTurnsDue = !parked.isEmpty || !largeSends.isEmpty || !closing.isEmpty
+    hasTurnsDue = parked.isDue(bursts) || !largeSends.isEmpty || !closing.isEmpty
   }
 }

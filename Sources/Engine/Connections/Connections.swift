@@ -24,7 +24,7 @@ package struct Connections: ~Copyable {
   /// How many streams have ended in this turn.
   var endedStreams: Int = 0
   /// Clients that wait for their turn to be parsed, and to be flushed.
-  var parked: ArraySlice<ConnectionID> = []
+  var parked: ParkedConnections = ParkedConnections()
   var largeSends: ArraySlice<ConnectionID> = []
   /// Whether any of these may be in use.
   var hasTurnsDue: Bool = false

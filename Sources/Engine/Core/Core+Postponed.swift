@@ -34,14 +34,8 @@ extension Core {
     if !operations.copyRequests.isEmpty { settleCopies() }
     if !operations.lastWords.isEmpty { giveLastWords() }
     guard connections.bursts.update(pending: operations.postponed.count, now: monotonic) else { return }
-    for owner in exchange(&connections.bursts.waiting, with: []) {
-      switch owner {
-      case .task(let id): tasks.wake(id)
-      case .connection(let id):
-        connections.parked.append(id)
-        connections.hasTurnsDue = true
-      }
-    }
+    for id in exchange(&connections.bursts.waitingTasks, with: []) { tasks.wake(id) }
+    if connections.parked.isDue(connections.bursts) { connections.hasTurnsDue = true }
   }
 
   @inline(never)

@@ -8,20 +8,19 @@ extension Core {
   @inline(never)
   mutating func resumeParked() {
     let budget: TurnBudget = shard.turn.inputBudget
-    guard !budget.isResting else { return }
+    defer { connections.parked.endTurn() }
+    guard !budget.isResting, connections.parked.beginServing() else { return }
     // New input must not starve them.
     if budget.isSpent { shard.turn.inputBudget = TurnBudget(size: shard.configuration.turnBudget / 4) }
-    while !shard.turn.inputBudget.isSpent, let id: ConnectionID = connections.parked.popFirst() {
+    var isFirst: Bool = true
+    while !shard.turn.inputBudget.isSpent, let id: ConnectionID = connections.takeParked() {
       guard let connection = connections.find(id) else { continue }
-      if connections.bursts.isReached, connection.pointee.isBursty {
-        connections.bursts.waiting.append(.connection(id))
-        continue
-      }
       let before: Int = shard.turn.inputBudget.remaining
       connections.dequeue(connection)
       resumeBlocked()
       connection.pointee.isBulk = before - shard.turn.inputBudget.remaining > TurnBudget.stepCost
       connection.pointee.isBursty = connection.pointee.output.gaps >= 8
+      if !exchange(&isFirst, with: false) { connections.parked.continueFirst(id) }
     }
     if budget.isSpent { shard.turn.inputBudget = budget }
   }

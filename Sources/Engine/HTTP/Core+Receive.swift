@@ -37,7 +37,7 @@ extension Core {
     guard connection.pointee.state == .open else { return }
     connection.pointee.activity = monotonicMilliseconds
     guard !connection.pointee.isLast else { return }  // what follows the last request is nobody's
-    if connection.pointee.isBulk, shard.turn.inputBudget.isSpent || connections.bursts.isReached,
+    if connection.pointee.isBulk, connections.defersWork(shard) || connections.bursts.isReached,
       connection.pointee.peer?.pointee.isInValue != true,
       !connection.pointee.isBlocked, connections.park(connection, unparsed: count, shard)
     {
@@ -155,7 +155,7 @@ extension Core {
           connections.block(connection, &shard)
           break
         }
-        if resource.isReport, shard.turn.inputBudget.isSpent, connections.park(connection, unparsed: .max, shard) {
+        if resource.isReport, connections.defersWork(shard), connections.park(connection, unparsed: .max, shard) {
           break
         }
       }
