@@ -49,6 +49,21 @@ struct CoreWatchTests {
     }
   }
 
+  @Test("the offsets by which new watchers are ahead count as memory, and are freed without a change of their map")
+  func offsetsAhead() {
+    let node = TestNode()
+    func streamBytes() -> Int { (node.cores[0].endpoints as! EndpointState).streamMemory.bytes }
+    _ = Follower(node, "?from=now")
+    node.advance(2_000)
+    let before = streamBytes()
+    for number in 0..<500 { _ = node.ask("PUT", "/v1/maps/other/k\(number)", body: "x") }
+    for number in 0..<10 { _ = Follower(node, "?from=now&prefix=p\(number)") }
+    node.settle()
+    #expect(streamBytes() > before + 10 * 100 * 16)
+    node.advance(15_000)
+    #expect(streamBytes() == before)
+  }
+
   @Test("the keys that there are, a mark, every change, and another mark", arguments: [1, 2, 3])
   func events(cores: Int) {
     let node = TestNode(cores: cores)

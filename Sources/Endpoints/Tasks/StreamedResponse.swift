@@ -3,7 +3,7 @@ import Engine
 import ServerWire
 import Wire
 
-/// The sum of `StreamedResponse.unsharedBytes` and `readerBytes` on one core.
+/// The sum of `StreamedResponse.unsharedBytes`, `readerBytes` and `offsetBytes` on one core.
 final class StreamMemory {
   fileprivate(set) var bytes: Int = 0
 }
@@ -25,6 +25,8 @@ final class StreamedResponse {
   var unsharedBytes: Int = 0 { didSet { memory.bytes += unsharedBytes - oldValue } }
   /// The state of a watcher that is catching up.
   var readerBytes: Int = 0 { didSet { memory.bytes += readerBytes - oldValue } }
+  /// The offsets of a watcher that is ahead of its subscription.
+  var offsetBytes: Int = 0 { didSet { memory.bytes += offsetBytes - oldValue } }
   private let memory: StreamMemory
 
   /// Bytes that wait for a client at most.
@@ -68,7 +70,7 @@ final class StreamedResponse {
     client.pointee.output.gaps += 1
   }
 
-  deinit { memory.bytes -= unsharedBytes + readerBytes }
+  deinit { memory.bytes -= unsharedBytes + readerBytes + offsetBytes }
 
   /// The connection, while it is open and carries this stream.
   func client(_ context: inout some TaskHost) -> UnsafeMutablePointer<Connection>? {

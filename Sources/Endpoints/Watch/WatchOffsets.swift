@@ -40,6 +40,8 @@ struct SparseOffsets {
   init(_ offsets: [UInt64]) { entries = offsets.indices.map { ChangePage.Place($0, offsets[$0]) } }
 
   var isEmpty: Bool { entries.isEmpty }
+  /// Bytes of memory.
+  var footprint: Int { entries.capacity * MemoryLayout<ChangePage.Place>.stride }
 
   /// A partition's offset; 0 if it has none.
   subscript(partition: Int) -> UInt64 { index(of: partition).map { entries[$0].offset } ?? 0 }

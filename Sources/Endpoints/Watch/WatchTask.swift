@@ -20,7 +20,7 @@ final class WatchTask: HTTPTask, RequestTask {
   /// The number of the channel's chunk that a member gets next.
   private(set) var next: UInt64 = 0
   /// The offsets up to which it must skip the channel's events, because it already has them.
-  private var known: SparseOffsets = SparseOffsets()
+  private var known: SparseOffsets = SparseOffsets() { didSet { stream.offsetBytes = known.footprint } }
   /// The number of the first events whose marks are newer than its own.
   private var marksFrom: UInt64 = 0
   private var wantsMark = false
