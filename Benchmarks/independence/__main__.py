@@ -26,6 +26,7 @@ from .rows import ROWS, Action, prepare
 MAXIMUM_GROWTH = 1.5
 IDLE = "idle-second"
 SETTLE_SECONDS, IDLE_SECONDS = 1, 2
+QUIET_SECONDS, LONGEST_WARM_UP = 0.04, 10
 MAXIMUM_SAMPLES, REQUESTS = 4, 40
 # A sample of expensive requests ends early, after this much of the node's CPU time and this many instructions.
 SAMPLE_SECONDS, SAMPLE_INSTRUCTIONS = 0.1, 2_000_000
@@ -85,11 +86,25 @@ def measure_idle(node: Node) -> Profile:
     return Profile({name: spent / seconds for name, spent in functions.items()}, 1)
 
 
+def wait_until_quiet(node: Node) -> None:
+    """Waits for one-time work, such as the last step of starting a watch, which the map's next change brings forward.
+
+    Work that never ends shows in the idle row, and work that each request causes shows in the samples.
+    """
+    deadline = time.monotonic() + LONGEST_WARM_UP
+    while time.monotonic() < deadline:
+        before = machine.run_seconds(node.server.pid)
+        time.sleep(QUIET_SECONDS)
+        if machine.run_seconds(node.server.pid) - before < QUIET_SECONDS / 4:
+            return
+
+
 def measure(node: Node, row: str) -> Profile:
     if row == IDLE:
         return measure_idle(node)
     with ROWS[row](node, 1 + 2 * MAXIMUM_SAMPLES * REQUESTS) as action:
         action()
+        wait_until_quiet(node)
         node.control("zero")
         samples = [sample(node, action) for _ in range(2)]
         while len(samples) < MAXIMUM_SAMPLES and not math.isclose(total(samples[-1]), total(samples[-2]), rel_tol=0.3):
