@@ -30,6 +30,27 @@ struct CoreBatchTests {
     node.checkAtRest()
   }
 
+  @Test(
+    "operations that repeat the text of the previous one have the results of separate batches",
+    arguments: [
+      #"{"op":"put","key":"K","value":"V"}"#, #"{ "op": "put", "map": "m", "key": "K", "value": "V", "ttl": "1h" }"#,
+      #"{"value":"V","key":"K","op":"put"}"#, #"{"op":"put","key":"K","value":"V","if-none-match":"*"}"#,
+      #"{"op":"put","key":"K","value":"V","base64":true}"#, #"{"op":"incr","key":"K","by":3}"#,
+      #"{"op":"incr","key":"K","value":"V"}"#,
+    ])
+  func repetitions(form: String) {
+    let long = String(repeating: "k", count: TestNode.limits.key + 1)
+    let pairs = [("a", "YQ=="), ("b", "Yg=="), ("", ""), ("c", ""), (long, ""), ("d", "Yw=="), ("a", "ZA==")]
+      + [(#"\u0065"#, "ZQ=="), ("f", #"Z\u0067=="#), ("é", "Zg=="), ("g", "Zw=="), ("h", "aA==")]
+    let map = form.contains("map") ? #","map":"m""# : ""
+    let operations = pairs.map { form.replacing("V", with: $1).replacing("K", with: $0) }
+      + pairs.map { operation("get", $0.0, map) }
+    let (together, apart) = (TestNode(), TestNode())
+    let expected = operations.map { apart.ask("POST", "/v1/batch", body: batch($0)).text.dropFirst().dropLast(2) }
+    let answer = together.ask("POST", "/v1/batch", body: "[" + operations.joined(separator: ",") + "]")
+    #expect(answer.text == "[" + expected.joined(separator: ",") + "]\n")
+  }
+
   @Test("it has no more writes for a partition than their results are remembered")
   func tooMany() {
     var limits = TestNode.limits

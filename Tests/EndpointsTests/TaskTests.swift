@@ -41,12 +41,10 @@ private struct FakeContext: TaskContext, ~Copyable {
     _read { yield keyspace.maps }
   }
   var health: CoreHealthSample { CoreHealthSample(shard, stalledCores: samples.stalledCores) }
-  func tryFastPath(
-    _: UnsafePointer<Operation>, from _: UnsafeMutablePointer<Connection>, addingTo _: inout BatchResults, at _: Int,
-    limit _: Int
-  ) -> Bool {
-    false
-  }
+  func runFastPath(
+    _: borrowing BatchItems, _: inout BatchCursor, upTo _: Int, from _: UnsafeMutablePointer<Connection>,
+    addingTo _: inout BatchResults, limit _: Int, pauseAfter _: Int
+  ) {}
   var cluster: ClusterState {
     _read { yield shard.cluster }
   }

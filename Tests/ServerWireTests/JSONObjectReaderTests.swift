@@ -3,16 +3,29 @@ import Testing
 import Wire
 
 @Suite struct JSONObjectReaderTests {
-  /// The names and values of each object; nil if the text is refused.
+  /// The names and values of each object; nil if the text is refused. The first two values are read by pattern
+  /// where possible.
   private func read(_ text: UnsafeRawBufferPointer) -> [[[UInt8]]]? {
     guard var reader = JSONObjectReader(text) else { return nil }
     var objects: [[[UInt8]]] = []
+    var pattern: JSONObjectReader.Pattern?
     do {
       while try reader.nextObject() {
+        if let pattern, let (first, second) = reader.members(matching: pattern) {
+          var object = objects[objects.count - 1]
+          object[1] = [0x22] + first + [0x22]
+          if let second { object[3] = [0x22] + second + [0x22] }
+          objects.append(object)
+          continue
+        }
         objects.append([])
+        var strings: [UnsafeRawBufferPointer?] = []
         while let (name, value) = try reader.nextMember() {
           objects[objects.count - 1] += [[UInt8](name.bytes), [UInt8](value.bytes)]
+          strings.append(value.isPlainString ? value.contents : nil)
         }
+        strings += [nil, nil]
+        pattern = strings[0].flatMap { reader.pattern(around: $0, strings[1]) }
       }
     } catch { return nil }
     return objects
@@ -34,7 +47,10 @@ import Wire
 
   @Test(
     "it agrees with the validator on a text and on every change of one byte",
-    arguments: [#" [{"a":"b" , "c":""},{}, {"d":"e"}] "#, #"[{"a":"\n","é":[1,{"b":null}]},{"c":-1}]"#, "[]"])
+    arguments: [
+      #" [{"a":"b" , "c":""},{}, {"d":"e"}] "#, #"[{"a":"\n","é":[1,{"b":null}]},{"c":-1}]"#, "[]",
+      #"[{"a":"b","c":"d","e":1},{"a":"","c":"fg","e":1},{"a":"h"},{"a":"ij"}]"#,
+    ])
   func agreement(sample: String) {
     let bytes = Array(sample.utf8)
     #expect(bytes.withUnsafeBytes(read) != nil)

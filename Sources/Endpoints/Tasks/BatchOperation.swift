@@ -37,6 +37,7 @@ struct BatchOperation {
   /// The map's name as the client wrote it; empty if it named none.
   private(set) var map = UnsafeRawBufferPointer(start: nil, count: 0)
   private(set) var key = UnsafeRawBufferPointer(start: nil, count: 0)
+  private var isKeyPlain: Bool = false
   private var value: Token?
   private var isBase64 = false
   private var options: OperationOptions
@@ -60,7 +61,7 @@ struct BatchOperation {
       switch member {
       case .op: kind = try Self.kind(of: Self.require(scratch.string(value), .badBatchOperation))
       case .map: map = try Self.name(value, &scratch)
-      case .key: key = try Self.name(value, &scratch)
+      case .key: (key, isKeyPlain) = (try Self.name(value, &scratch), value.isPlainString)
       case .value: self.value = value
       default: try read(option: member, value.value, &scratch)
       }
@@ -68,6 +69,15 @@ struct BatchOperation {
     guard has(.op) else { throw .badBatchOperation }
     guard has(.key) else { throw Problem(.invalid, "An operation needs a key.") }
     guard !isPut || has(.value) else { throw Problem(.invalid, "A put needs a value.") }
+  }
+
+  /// The pattern of the elements that differ from this one only in their key and value. Call it directly after `read`.
+  @inline(__always)
+  func pattern(in reader: JSONObjectReader) -> JSONObjectReader.Pattern? {
+    guard isKeyPlain else { return nil }
+    guard isPut else { return reader.pattern(around: key, nil) }
+    guard let value, value.isPlainString, !isBase64 else { return nil }
+    return reader.pattern(around: key, value.contents)
   }
 
   /// Comparing an enum of another module is not inlined, but matching it is.

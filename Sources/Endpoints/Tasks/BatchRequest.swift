@@ -8,13 +8,7 @@ import Wire
 ///
 /// They point into the request and into scratch memory, so they are only valid in the turn in which they were read.
 struct BatchRequest {
-  struct Item {
-    var operation: Operation
-    /// Why it can't be executed, although the batch as a whole is well formed.
-    var problem: Problem?
-  }
-
-  var items: [Item] = []
+  var items: BatchItems = BatchItems(maximumCount: 0)
   /// Of an atomic batch: the one operation that carries all items.
   private(set) var atomic: Operation?
   /// What the request says for all operations.
@@ -33,7 +27,7 @@ struct BatchRequest {
 
   /// The operations that one turn reads or submits.
   static func sliceCount(_ context: inout some TaskHost) -> Int {
-    1 + context.configuration.turnBudget / (TurnBudget.pendingCost + TurnBudget.parsingCost)
+    1 + context.shard.configuration.turnBudget / (TurnBudget.pendingCost + TurnBudget.parsingCost)
   }
 
   /// Reads the head and the first slice.
@@ -46,7 +40,7 @@ struct BatchRequest {
     } else {
       reader = try operations(in: context.turn.scratch.plainJSON(request.body))
     }
-    items.reserveCapacity(binary?.count ?? min(request.body.count / 24, 128))
+    items = BatchItems(maximumCount: binary?.count ?? min(request.body.count / 20, context.limits.batchOperations))
     try readSlice(from: request.entry.connection, &context)
   }
 
@@ -75,7 +69,7 @@ struct BatchRequest {
       try readJSON(upTo: end, options, from: connection, &context)
     }
     if isAtomic {
-      if isComplete, !items.isEmpty {
+      if isComplete, items.count > 0 {
         atomic = try combine(&context)
         let now: UInt64 = context.monotonicMilliseconds
         if context.cluster.permits(.sessions) {
@@ -88,8 +82,9 @@ struct BatchRequest {
     }
     guard isComplete else { return }
     context.shard.sample(items.count) { index in
-      guard items[index].problem == nil else { return nil }
-      return withUnsafePointer(to: items[index].operation) { SampledRequest($0, on: connection) }
+      var cursor: BatchCursor = BatchCursor(at: index)
+      cursor.load(items)
+      return cursor.problem == nil ? SampledRequest(&cursor.operation, on: connection) : nil
     }
   }
 
@@ -100,7 +95,8 @@ struct BatchRequest {
     var reader: JSONObjectReader = self.reader.take()!
     let body: UnsafeRawBufferPointer = reader.bytes
     let (limits, access) = (context.limits, context.connections.access)
-    let blank = Item(operation: Operation(kind: .get, key: KeyRef(UnsafeRawBufferPointer(start: nil, count: 0))))
+    // Of the last operation that was parsed, if it is valid.
+    var last: (pattern: JSONObjectReader.Pattern, template: Int)?
     while items.count < end {
       let index = items.count
       do throws(Problem) {
@@ -109,18 +105,35 @@ struct BatchRequest {
         }
         guard hasNext else { break }
         guard index < limits.batchOperations else { throw .tooManyOperations }
-        if index == items.capacity { items.reserveCapacity(min(body.count / 20, limits.batchOperations)) }
-        items.append(blank)
+        if let last, appendRepetition(of: last.pattern, last.template, from: &reader, keyLimit: limits.key) { continue }
         var given = BatchOperation(options: options)
         try given.read(from: &reader, scratch: &context.turn.scratch)
-        try Self.fill(&items[index], from: given, connection, access, keyLimit: limits.key, &context)
-        if context.maps.affectsReads, !isAtomic { context.maps.raiseReadLevel(of: &items[index].operation) }
+        var operation = Operation(kind: .get, key: KeyRef(UnsafeRawBufferPointer(start: nil, count: 0)))
+        let problem: Problem? =
+          try Self.fill(&operation, from: given, connection, access, keyLimit: limits.key, &context)
+        if context.maps.affectsReads, !isAtomic { context.maps.raiseReadLevel(of: &operation) }
+        let template: Int = items.append(operation, problem: problem)
+        last = problem == nil ? given.pattern(in: reader).map { ($0, template) } : nil
       } catch {
         guard (try? JSONValue(validating: body)) != nil else { throw .batchNotJSON }
         throw index < limits.batchOperations ? context.turn.problem(error, inOperation: index) : .tooManyOperations
       }
     }
     if items.count == end { self.reader = reader }
+  }
+
+  /// Reads an element that differs from an earlier one only in a valid key and its value. Returns false for any other.
+  @inline(__always)
+  private mutating func appendRepetition(
+    of pattern: JSONObjectReader.Pattern, _ template: Int, from reader: inout JSONObjectReader, keyLimit: Int
+  ) -> Bool {
+    var advanced: JSONObjectReader = reader
+    guard let (key, value) = advanced.members(matching: pattern), !key.isEmpty, key.count <= keyLimit else {
+      return false
+    }
+    reader = advanced
+    items.append(key: key, body: value ?? UnsafeRawBufferPointer(start: nil, count: 0), template: template)
+    return true
   }
 
   private mutating func readBinary(
@@ -148,27 +161,22 @@ struct BatchRequest {
     if !isDefault { context.maps.noteCheck(map, &template) }
     if context.maps.affectsReads { context.maps.raiseReadLevel(of: &template) }
     let keyLimit: Int = context.limits.key
+    var shared: Int?
     while items.count < end, !batch.isAtEnd {
       let (key, value): (UnsafeRawBufferPointer, UnsafeRawBufferPointer) = batch.next()
       let problem: Problem? =
         key.isEmpty ? .frameKeyEmpty : key.count > keyLimit ? .keyTooLong : key.bytes.isUTF8 ? nil : .frameKeyNotText
-      if problem == nil {
-        (template.key, template.body) = (isDefault ? KeyRef(key) : KeyRef(map: map, key: key), value)
+      if let problem {
+        items.append(template, problem: problem)
+      } else if let shared {
+        items.append(key: key, body: value, template: shared)
+      } else {
+        var first: Operation = template
+        (first.key, first.body) = (isDefault ? KeyRef(key) : KeyRef(map: map, key: key), value)
+        shared = items.append(first)
       }
-      items.append(Item(operation: template, problem: problem))
     }
     binary = batch
-  }
-
-  /// One of the keys, if all valid operations are in the same map.
-  var keyInCommonMap: KeyRef? {
-    guard let first = items.firstIndex(where: { $0.problem == nil }) else { return nil }
-    let key = items[first].operation.key
-    for index in first..<items.count where items[index].problem == nil {
-      let other = items[index].operation.key
-      guard other.mapCount == key.mapCount, bytesEqual(other.map, key.map, key.mapCount) else { return nil }
-    }
-    return key
   }
 
   private mutating func readHead(_ request: Endpoint.Request, _ context: inout some TaskHost) throws(Problem) {
@@ -222,37 +230,39 @@ struct BatchRequest {
     return JSONObjectReader(operations.bytes, isValidated: true)
   }
 
+  /// Returns the problem of an operation that is well formed but cannot be executed.
   @inline(always)
   private static func fill(
-    _ item: inout Item, from given: BatchOperation, _ connection: UnsafeMutablePointer<Connection>,
+    _ operation: inout Operation, from given: BatchOperation, _ connection: UnsafeMutablePointer<Connection>,
     _ access: AccessState, keyLimit: Int,
     _ context: inout some TaskHost
-  ) throws(Problem) {
+  ) throws(Problem) -> Problem? {
     if !given.map.isEmpty { try context.shard.checkMapName(given.map.bytes) }
     let isDefault = given.map.isEmpty || given.map.equals("default")
     let map = isDefault ? UnsafeRawBufferPointer(start: nil, count: 0) : context.maps.marked(given.map)
-    try given.fill(&item.operation, in: map, scratch: &context.turn.scratch)
+    try given.fill(&operation, in: map, scratch: &context.turn.scratch)
     // A put needs the flag only if its map has a time to live, so elsewhere it works at feature level 0.
     let hasDefaultExpiry = given.isLasting ? context.maps.settings(of: map).timeToLive > 0 : false
     if given.isLasting, given.kind != .put || hasDefaultExpiry {
-      item.operation.options.bounds = item.operation.options.bounds ?? FrameBounds()
-      item.operation.options.bounds?.isLasting = true
-      item.operation.hasOptions = true
+      operation.options.bounds = operation.options.bounds ?? FrameBounds()
+      operation.options.bounds?.isLasting = true
+      operation.hasOptions = true
     }
     do throws(Problem) {
       try access.check(connection, given.kind.role, given.map)
       guard !given.key.isEmpty else { throw .keyEmpty }
       guard given.key.count <= keyLimit else { throw .keyTooLong }
       if let problem = given.misplacedMember { throw problem }
-      if item.operation.hasOptions {
-        try item.operation.validate()
-        try context.cluster.checkLevel(of: item.operation.options.sync)
+      if operation.hasOptions {
+        try operation.validate()
+        try context.cluster.checkLevel(of: operation.options.sync)
       }
-      guard item.operation.options.bounds == nil || context.cluster.permits(.bounds) else { throw .needs(.bounds) }
+      guard operation.options.bounds == nil || context.cluster.permits(.bounds) else { throw .needs(.bounds) }
     } catch {
-      item.problem = error
+      return error
     }
-    if !isDefault { context.maps.noteCheck(map, &item.operation) }
+    if !isDefault { context.maps.noteCheck(map, &operation) }
+    return nil
   }
 
   /// Gives each write an idempotency key of its own, so that a batch can be repeated after only a part of it was
@@ -269,19 +279,16 @@ struct BatchRequest {
     let stride: Int = key.count + 1 + Text.maximumDecimal
     let names: UnsafeMutablePointer<UInt8> = context.turn.scratch.take((items.count - start + 1) * stride)
       .assumingMemoryBound(to: UInt8.self)
-    for index in start..<items.count where items[index].operation.kind.isWrite && items[index].problem == nil {
-      if isOrdinary { writeCounts[items[index].operation.key.partition, default: 0] += 1 }
-      if isMetered {
-        items[index].operation.options.keyRate = context.connections.keyRates.rate(
-          of: key, from: client.pointee.address, now: now)
-      }
+    for index in start..<items.count {
+      guard let partition: PartitionID = items.partition(ofWrite: index) else { continue }
+      if isOrdinary { writeCounts[partition, default: 0] += 1 }
+      let rate: KeyRate =
+        isMetered ? context.connections.keyRates.rate(of: key, from: client.pointee.address, now: now) : .low
       let name: UnsafeMutablePointer<UInt8> = names + (index - start) * stride
       copyBytes(name, key.baseAddress!, key.count)
       name[key.count] = 0x1F
       let count: Int = key.count + 1 + Text.writeDecimal(UInt64(index), to: name + key.count + 1)
-      items[index].operation.options.idempotencyKey = UnsafeRawBufferPointer(start: name, count: count)
-      items[index].operation.hasOptions = true
-      if items[index].operation.kind != .put { Fingerprint.assign(to: &items[index].operation) }
+      items.setIdempotencyKey(UnsafeRawBufferPointer(start: name, count: count), rate: rate, at: index)
     }
     // Writes beyond what a partition remembers would be applied again.
     guard writeCounts.values.allSatisfy({ $0 <= most }) else {
@@ -294,13 +301,17 @@ struct BatchRequest {
   /// One operation for the owner of the map's partition. Its body has all items as in a REQUEST, without the map.
   private func combine(_ context: inout some TaskHost) throws(Problem) -> Operation {
     guard context.cluster.permits(.atomicBatches) else { throw .needs(.atomicBatches) }
-    let first = items[0].operation.key
+    var cursor: BatchCursor = BatchCursor(at: 0)
+    cursor.load(items)
+    let first = cursor.operation.key
     let map = UnsafeRawBufferPointer(start: first.map, count: first.mapCount)
     var body: [UInt8] = []
     var sync = common.sync
-    for (index, item) in items.enumerated() {
-      if let problem = item.problem { throw context.turn.problem(problem, inOperation: index) }
-      var operation = item.operation
+    for index in 0..<items.count {
+      cursor.index = index
+      cursor.load(items)
+      if let problem = cursor.problem { throw context.turn.problem(problem, inOperation: index) }
+      var operation = cursor.operation
       let key = operation.key
       guard key.isAtomic, UnsafeRawBufferPointer(start: key.map, count: key.mapCount).elementsEqual(map) else {
         throw .notAtomic

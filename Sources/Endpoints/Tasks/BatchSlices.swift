@@ -24,20 +24,10 @@ final class BatchRemainder: RequestTask {
 
   func start(_ context: inout some TaskHost) {
     request.copyText(to: &text)
-    copyItems(from: next)
+    request.items.copyBytes(from: next, to: &memory)
     context.setHeld(true, batch.connection)
     context.tasks.add(self)
     yieldTurn(&context)
-  }
-
-  private func copyItems(from start: Int) {
-    for index in start..<request.items.count {
-      if let problem: Problem = request.items[index].problem {
-        request.items[index].problem = Problem(problem.status, borrowing: memory.copy(problem.message))
-      } else {
-        request.items[index].operation.copyBytes(to: &memory)
-      }
-    }
   }
 
   func resume(_ context: inout some TaskHost) {
@@ -56,15 +46,14 @@ final class BatchRemainder: RequestTask {
 
   private func advance(_ context: inout some TaskHost) throws(Problem) {
     if request.isComplete {
-      next = request.items.withUnsafeBufferPointer { batch.submit($0, from: next, &context) }
+      next = batch.submit(request.items, from: next, &context)
       return
     }
     guard let client = context.connections.find(batch.connection) else {
       throw Problem(.unavailable, "Not applied: the connection was closed.")
     }
-    let start: Int = request.items.count
     try request.readSlice(from: client, &context)
-    copyItems(from: start)
+    request.items.copyBytes(from: 0, to: &memory)
     if request.isComplete { next = batch.begin(&request, &context) }
   }
 

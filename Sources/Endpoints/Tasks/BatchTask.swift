@@ -24,9 +24,6 @@ final class BatchTask: HTTPTask, RequestTask {
   /// The cores that had too much mail at the start. Refusing only half of a batch would help nobody.
   private var overloaded: [Int] = []
 
-  /// Operations whose records are prefetched together.
-  private static var groupSize: Int { 16 }
-
   init(_ entry: BatchEntry, _ request: BatchRequest, bodyBytes: Int) {
     self.bodyBytes = bodyBytes
     self.request = request
@@ -49,55 +46,60 @@ final class BatchTask: HTTPTask, RequestTask {
 
   /// Submits the first operations of a batch that was read completely, and returns the index of the next one.
   func begin(_ request: inout BatchRequest, _ context: inout some TaskHost) -> Int {
-    readsValues = request.items.contains { !$0.operation.kind.isWrite || $0.operation.kind == .touch }
-    map = RequestTarget(mapOf: request.keyInCommonMap)
+    readsValues = request.items.readsValues
+    map = RequestTarget(mapOf: request.items.keyInCommonMap)
     isAtomic = request.atomic != nil
     results = BatchResults(count: isAtomic ? 0 : request.items.count, isBinary: request.isBinary)
     responseLimit = context.limits.batchAnswer
-    if let atomic = request.atomic { request.items = [BatchRequest.Item(operation: atomic)] }
-    guard !request.items.isEmpty else {
-      respond(results.finish(context.configuration), &context)
+    if let atomic = request.atomic {
+      request.items = BatchItems(maximumCount: 1)
+      request.items.append(atomic)
+    }
+    guard request.items.count > 0 else {
+      respond(results.finish(context.shard.configuration), &context)
       return 0
     }
     if !readsValues { context.connections.memory.shrink(&reservation, to: CoreLedger.overhead(ofBatch: bodyBytes)) }
     overloaded = (0..<context.shard.coreCount).filter { $0 != context.index && context.shard.isOverloaded($0) }
-    let next: Int = request.items.withUnsafeBufferPointer { submit($0, from: 0, &context) }
+    let next: Int = submit(request.items, from: 0, &context)
     if next < request.items.count { results.reserveCapacity(limit: responseLimit) }
     return next
   }
 
   /// Submits one turn's operations, and returns the index of the next one.
-  func submit(_ items: UnsafeBufferPointer<BatchRequest.Item>, from start: Int, _ context: inout some TaskHost) -> Int {
-    let budget: Int = context.configuration.turnBudget
-    let slice: Range<Int> = start..<min(items.count, start + BatchRequest.sliceCount(&context))
-    let hashes: [UInt64] = slice.map { items[$0].operation.key.hash }
+  func submit(_ items: borrowing BatchItems, from start: Int, _ context: inout some TaskHost) -> Int {
+    let end: Int = min(items.count, start + BatchRequest.sliceCount(&context))
     let fastLimit: Int = min(responseLimit, capacity, results.byteCount + spareBytes(&context))
-    let lastByte: Int = results.byteCount + budget
+    let lastByte: Int = results.byteCount + context.shard.configuration.turnBudget
     defer { countResults(&context) }
     let client: UnsafeMutablePointer<Connection>? = context.connections.find(connection)
-    for index in slice {
-      if (index - start) % Self.groupSize == 0 {
-        let group: ArraySlice<UInt64> = hashes[(index - start)...].prefix(Self.groupSize)
-        context.shard.prefetchKeys(group, isWrite: items[index].operation.kind.isWrite)
+    var cursor: BatchCursor = BatchCursor(at: start)
+    while cursor.index < end {
+      if let client {
+        context.runFastPath(
+          items, &cursor, upTo: end, from: client, addingTo: &results, limit: fastLimit, pauseAfter: lastByte)
+        if cursor.index == items.count, results.isComplete { complete(&context) }
       }
-      guard results.byteCount <= lastByte else { return index }
-      let offset = MemoryLayout<BatchRequest.Item>.offset(of: \.operation)!
-      let operation = (UnsafeRawPointer(items.baseAddress! + index) + offset).assumingMemoryBound(to: Operation.self)
-      if let problem = items[index].problem {
-        add(OperationResult(problem), index, &context)
-      } else if let client,
-        context.tryFastPath(operation, from: client, addingTo: &results, at: index, limit: fastLimit)
-      {
-        if index == items.count - 1, results.isComplete { complete(&context) }
-      } else if !overloaded.isEmpty, overloaded.contains(context.destination(of: operation)) {
-        add(OperationResult(.overloaded), index, &context)
-      } else if let result = submit(operation, element: index, &context) {
-        if !add(result, index, mayDefer: result.isInLog, &context) {
-          deferred.append((result, context.shard.pin(result.value), index))
-        }
+      guard cursor.index < end, results.byteCount <= lastByte else { break }
+      cursor.load(items)
+      if let problem: Problem = cursor.problem {
+        add(OperationResult(problem), cursor.index, &context)
+      } else {
+        submit(&cursor.operation, at: cursor.index, &context)
       }
+      cursor.index += 1
     }
-    return slice.upperBound
+    return cursor.index
+  }
+
+  private func submit(_ operation: UnsafePointer<Operation>, at index: Int, _ context: inout some TaskHost) {
+    if !overloaded.isEmpty, overloaded.contains(context.destination(of: operation)) {
+      add(OperationResult(.overloaded), index, &context)
+    } else if let result = submit(operation, element: index, &context),
+      !add(result, index, mayDefer: result.isInLog, &context)
+    {
+      deferred.append((result, context.shard.pin(result.value), index))
+    }
   }
 
   func receive(_ result: OperationResult, pin: Pin, element: Int, _ context: inout some TaskHost) {
@@ -203,8 +205,8 @@ final class BatchTask: HTTPTask, RequestTask {
   /// Responds with all results.
   private func complete(_ context: inout some TaskHost) {
     countResults(&context)
-    guard results.responseCount > Limits.largeValue, results.responseCount > context.configuration.turnBudget else {
-      return respond(results.finish(context.configuration), &context)
+    guard results.responseCount > max(Limits.largeValue, context.shard.configuration.turnBudget) else {
+      return respond(results.finish(context.shard.configuration), &context)
     }
     if readsValues { context.connections.memory.recordBatch(body: bodyBytes, response: results.responseCount) }
     suspend(&context)

@@ -6,7 +6,8 @@ import Wire
 ///
 /// `Keyspace`, `Connections`, `Replicator` and the tasks get it as an argument. It knows none of them.
 package struct Shard: ~Copyable {
-  let configuration: CoreConfiguration
+  /// The settings of this core. Unlike `TaskContext.configuration`, reading one of them copies no others.
+  package let configuration: CoreConfiguration
   var turn: Turn
   var store: Store
   var cluster: ClusterState
@@ -102,12 +103,6 @@ package struct Shard: ~Copyable {
   @inline(never) func hasMail(beyond bytes: Int) -> Bool { outboxes.contains { $0.count > bytes } }
 
   // MARK: Memory of the store
-
-  /// Prefetches the slots of those keys that this core has, and then their records.
-  package func prefetchKeys(_ hashes: ArraySlice<UInt64>, isWrite: Bool) {
-    for hash in hashes where isHere(hash) { store.prefetchHome(of: hash) }
-    for hash in hashes where isHere(hash) { store.prefetchValue(of: hash, isWrite: isWrite) }
-  }
 
   /// Keeps a value in this core's log from being reused until `unpin`.
   @inline(__always)

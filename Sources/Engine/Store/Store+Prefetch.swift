@@ -115,12 +115,13 @@ extension Store {
   @inline(always)
   func prefetchHome(of hash: UInt64) { prefetch(partition(hash).pointee.table.home(of: TableLayout.tag(hash))) }
 
-  /// The third stage alone, for a read.
-  @inline(always)
-  func prefetchValue(of hash: UInt64, isWrite: Bool = false) {
+  /// The third stage alone. Returns the slot that the key probably has.
+  @inline(always) @discardableResult
+  func prefetchValue(of hash: UInt64, isWrite: Bool = false) -> UnsafeMutablePointer<Slot>? {
     var fetch = Fetch.none
     begin(&fetch, hash, isWrite: isWrite)
     fetchRecord(&fetch)
+    return fetch.slot
   }
 
   /// The slot that a hint is right about: the key's one.

@@ -71,13 +71,15 @@ package protocol TaskContext: ~Copyable {
     mayQueue: Bool, _ target: (inout Self) -> ReplyTarget
   ) -> OperationResult?
 
-  /// Executes a plain get or put of a batch on this core, and adds its result. Returns false if it needs `submit`.
+  /// Executes plain gets and puts of a batch on this core, and adds their results. The cursor stops at the first
+  /// operation that needs `submit`.
   ///
-  /// - Parameter limit: the most bytes that a value may bring the results to.
-  mutating func tryFastPath(
-    _ operation: UnsafePointer<Operation>, from client: UnsafeMutablePointer<Connection>,
-    addingTo results: inout BatchResults, at index: Int, limit: Int
-  ) -> Bool
+  /// - Parameters:
+  ///   - limit: the most bytes that a value may bring the results to.
+  ///   - pauseAfter: the bytes of results beyond which it stops.
+  mutating func runFastPath(
+    _ items: borrowing BatchItems, _ cursor: inout BatchCursor, upTo end: Int,
+    from client: UnsafeMutablePointer<Connection>, addingTo results: inout BatchResults, limit: Int, pauseAfter: Int)
 
   /// Why an operation can't be sent to another node now; nil if `relay` may send it.
   mutating func refusal(_ destination: Destination, _ operation: UnsafePointer<Operation>) -> OperationResult?

@@ -24,9 +24,20 @@ package struct JSONObjectReader {
     package var value: JSONValue { JSONValue(valid: bytes) }
   }
 
+  /// The text of an object's members, apart from the contents of one or two strings. Programs write arrays whose
+  /// objects differ only in those, and comparing text is much cheaper than parsing it.
+  package struct Pattern {
+    fileprivate let head: Range<Int>
+    /// The text between the strings; nil if there is only one.
+    fileprivate let middle: Range<Int>?
+    fileprivate let tail: Range<Int>
+  }
+
   private var text: UnsafePointer<UInt8>
   private let end: Int
   private var position = 0
+  /// Where the members of the current object begin.
+  private var objectStart: Int = 0
   private var isValidated: Bool
   /// Whether nothing has been read of the innermost container.
   private var isFirst = true
@@ -55,7 +66,7 @@ package struct JSONObjectReader {
       return false
     }
     guard take("{") else { throw Malformed() }
-    isFirst = true
+    (isFirst, objectStart) = (true, position)
     return true
   }
 
@@ -69,6 +80,60 @@ package struct JSONObjectReader {
     let name = try token()
     guard take(":") else { throw Malformed() }
     return (name, try token())
+  }
+
+  /// The pattern of the object that has just ended. Returns nil unless `first` precedes `second`.
+  ///
+  /// - Parameters:
+  ///   - first: the contents of one of its plain strings.
+  ///   - second: the same of another, if that may differ too.
+  @inline(__always)
+  package func pattern(around first: UnsafeRawBufferPointer, _ second: UnsafeRawBufferPointer?) -> Pattern? {
+    let start: Int = first.baseAddress! - UnsafeRawPointer(text)
+    guard let second else {
+      return Pattern(head: objectStart..<start, middle: nil, tail: start + first.count..<position)
+    }
+    let secondStart: Int = second.baseAddress! - UnsafeRawPointer(text)
+    guard start < secondStart else { return nil }
+    return Pattern(
+      head: objectStart..<start, middle: start + first.count..<secondStart,
+      tail: secondStart + second.count..<position)
+  }
+
+  /// Reads all members of an object that matches a pattern of this reader, and returns the contents of its strings.
+  /// Reads nothing if it does not match.
+  @inline(__always)
+  package mutating func members(matching pattern: Pattern)
+    -> (first: UnsafeRawBufferPointer, second: UnsafeRawBufferPointer?)?
+  {
+    var offset: Int = position
+    guard skip(pattern.head, at: &offset) else { return nil }
+    let first: UnsafeRawBufferPointer = plainText(at: &offset)
+    var second: UnsafeRawBufferPointer?
+    if let middle: Range<Int> = pattern.middle {
+      guard skip(middle, at: &offset) else { return nil }
+      second = plainText(at: &offset)
+    }
+    guard skip(pattern.tail, at: &offset) else { return nil }
+    (position, isFirst) = (offset, false)
+    return (first, second)
+  }
+
+  /// Advances past a repetition of an earlier part of the text.
+  @inline(__always)
+  private func skip(_ earlier: Range<Int>, at offset: inout Int) -> Bool {
+    let count: Int = earlier.upperBound &- earlier.lowerBound
+    guard count <= end &- offset, bytesEqual(text + offset, text + earlier.lowerBound, count) else { return false }
+    offset &+= count
+    return true
+  }
+
+  /// Advances to the next quote, backslash, control character or byte outside ASCII.
+  @inline(__always)
+  private func plainText(at offset: inout Int) -> UnsafeRawBufferPointer {
+    let start: Int = offset
+    offset = kvd_find_json_mark(text, start, end)
+    return UnsafeRawBufferPointer(start: text + start, count: offset &- start)
   }
 
   /// Skips white space, and returns the next byte.
