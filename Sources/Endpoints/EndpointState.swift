@@ -113,7 +113,7 @@ extension EndpointState: EndpointService {
 
   func addMemory(to usage: inout MemoryUsage) {
     usage[.history] += watches.budget.used
-    usage[.clients] += streamMemory.bytes
+    usage[.clients] += streamMemory.bytes + watches.positionBytes
   }
 
   func viewChanged(from old: ClusterView?, to new: ClusterView, now: UInt64) {

@@ -64,6 +64,17 @@ struct CoreWatchTests {
     #expect(streamBytes() == before)
   }
 
+  @Test("watchers that were admitted before memory ran out start no further subscriptions")
+  func subscriptionsWithoutMemory() {
+    let node = TestNode()
+    let followers = (0..<40).map { Follower(node, "?map=m\($0)") }
+    node.turn(0)
+    node.turn(0) { $0.relieve(MemoryPressure(resident: MemoryPressure.criticalBytes(memory: 0) + 1, memory: 0)) }
+    node.advance(2_000)
+    #expect((node.cores[0].endpoints as! EndpointState).watches.maps.count == 16)
+    #expect(followers.count { $0.client.takeText().hasPrefix("HTTP/1.1 200") } == 40)
+  }
+
   @Test("the keys that there are, a mark, every change, and another mark", arguments: [1, 2, 3])
   func events(cores: Int) {
     let node = TestNode(cores: cores)

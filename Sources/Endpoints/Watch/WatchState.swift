@@ -29,6 +29,12 @@ struct WatchState {
   /// The shortest interval between the steps of a sweep (nanoseconds).
   private static var sweepInterval: UInt64 { 10_000_000 }
 
+  /// Maps that can be watched even under critical `MemoryPressure`.
+  private static var guaranteedMaps: Int { 16 }
+
+  /// Bytes of retained positions: each watched map has a reader, a subscription and a channel with all offsets.
+  var positionBytes: Int { maps.count * (24 << 10) }
+
   /// When a turn is needed (monotonic nanoseconds).
   @inline(__always) var deadline: UInt64 {
     let hasWork: Bool = !ready.isEmpty || !deliveries.isEmpty || !marking.isEmpty || values.hasReleases
@@ -41,8 +47,10 @@ struct WatchState {
     return map[topic] ?? map.subscription(covering: topic.prefix)?.addChannel(topic, now: now)
   }
 
-  /// Opens a channel with a new subscription, at the position of a client that has caught up.
-  static func subscribe(at position: Watch, _ context: inout some TaskHost) -> WatchChannel {
+  /// Opens a channel with a new subscription, at the position of a client that has caught up. Returns nil if there is
+  /// no memory: the client may have been admitted long ago, and a subscription takes several times as much.
+  static func subscribe(at position: Watch, _ context: inout some TaskHost) -> WatchChannel? {
+    guard context.memoryPressure < .critical || context.state.watches.maps.count < guaranteedMaps else { return nil }
     let topic: WatchTopic = position.topic
     // While only one prefix is watched, the owners need not send the rest of the map.
     let prefix: [UInt8] = context.state.watches.maps[topic.map] == nil ? topic.prefix : []

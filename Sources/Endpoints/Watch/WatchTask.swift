@@ -149,9 +149,10 @@ final class WatchTask: HTTPTask, RequestTask {
 
   /// Its own reader has caught up.
   func join(after reader: WatchReader, _ context: inout some TaskHost) {
-    let channel: WatchChannel =
-      context.state.watches.channel(for: reader.watch.topic, now: context.monotonic)
-      ?? WatchState.subscribe(at: reader.watch, &context)
+    guard
+      let channel: WatchChannel = context.state.watches.channel(for: reader.watch.topic, now: context.monotonic)
+        ?? WatchState.subscribe(at: reader.watch, &context)
+    else { return cancel(&context) }
     attach(to: channel, &context)
     guard channel.covers(reader.watch) else {
       // The retained events begin after the client's position, so its last mark is of no use with the history.
