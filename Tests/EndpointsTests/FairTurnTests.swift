@@ -5,7 +5,13 @@ import Testing
 @testable import EngineTestSupport
 
 @Suite("Clients with much work take turns") struct FairTurnTests {
-  private let node = TestNode()
+  private let node: TestNode
+
+  init() {
+    var limits = TestNode.limits
+    limits.connections = 1000
+    node = TestNode(limits: limits)
+  }
 
   private func batch(_ count: Int, last: String) -> [UInt8] {
     let puts = (0..<count).map { #"{"op":"put","key":"k\#($0)","value":"v\#($0)"}"# }
@@ -40,6 +46,60 @@ import Testing
     }
     #expect(answered == Array(crowd.indices))
     node.checkAtRest()
+  }
+
+  /// Has so many new clients ask for the ring.
+  private func askForReports(_ count: Int, _ fields: [String] = []) -> [TestClient] {
+    let crowd = (0..<count).map { _ in node.connect() }
+    for client in crowd { client.send(request("GET", "/v1/ring", fields, nil)) }
+    node.turn(0)
+    return crowd
+  }
+
+  @Test("a single request is served at once, even if its connection has sent a batch before")
+  func singleAfterBatch() {
+    let client = node.connect()
+    let value = String(repeating: "v", count: 1000)
+    let singles = [(request("PUT", "/p", body: value), 201), (request("GET", "/p", "Cookie: \(value)"), 200)]
+    for (single, status) in singles {
+      client.send(batch(10, last: #"{"op":"get","key":"k"}"#))
+      node.settle()
+      #expect(client.takeAnswers().count == 1)
+      for _ in 0..<3 { node.connect().send((0..<6000).flatMap { _ in request("GET", "/k0") }) }
+      node.turn(0)
+      client.send(single)
+      node.turn(0)
+      #expect(client.takeAnswers().map(\.status) == [status])
+      node.settle()
+    }
+  }
+
+  @Test("a pipeline does not wait behind many reports")
+  func pipelineBesideReports() {
+    _ = askForReports(100)
+    let client = node.connect()
+    client.send((0..<100).flatMap { _ in request("GET", "/k") })
+    for _ in 0..<6 { node.turn(0) }
+    #expect(client.takeAnswers().count == 100)
+  }
+
+  @Test("a long queue of reports refuses clients that have left, and serves the others")
+  func abandonedReports() {
+    let (gone, waiting) = (askForReports(100), askForReports(100))
+    for client in gone { client.end() }
+    node.settle()
+    #expect(gone.flatMap { $0.takeAnswers() }.count { $0.status == 503 } > 90)
+    #expect(waiting.allSatisfy { $0.takeAnswers().map(\.status) == [200] })
+  }
+
+  @Test("the reports that wait take a bounded amount of memory")
+  func boundedReports() {
+    let limit = node.cores[0].connections.memory.limits[.input]
+    let crowd = askForReports(limit / 12_000, ["Cookie: " + String(repeating: "c", count: 8000)])
+    #expect(node.cores[0].connections.inputBytes < limit / 2 + 10_000)
+    node.settle()
+    let statuses = crowd.flatMap { $0.takeAnswers() }.map(\.status)
+    #expect(statuses.count == crowd.count && Set(statuses) == [200, 503])
   }
 
   @Test("one turn starts a bounded amount of large sends")

@@ -209,6 +209,11 @@ struct ByteQueue {
     count = 0
   }
 
+  /// Allocates no more than so many bytes, unless it has a buffer.
+  mutating func reserve(exactly wanted: Int) {
+    if base == nil { adopt(.allocate(byteCount: wanted, alignment: 16), capacity: wanted) }
+  }
+
   private mutating func reserve(_ wanted: Int) {
     // A large queue often gets a megabyte in one turn. Pages that it never reaches cost nothing.
     let larger = max(wanted > 256 << 10 ? 1792 << 10 : 2048, wanted + wanted / 2)

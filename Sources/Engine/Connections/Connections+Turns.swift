@@ -3,7 +3,7 @@ import Basics
 // Connections with much input or output take turns, so that they do not delay a client with a single request.
 extension Connections {
   /// Input of this size is a few requests, which cost less to execute than to keep.
-  private static var smallInput: Int { 512 }
+  static var smallInput: Int { 512 }
   /// A client's send of this size waits for its turn.
   static var largeSend: Int { 128 << 10 }
   /// Bytes of large values that the kernel copies for clients in one turn, in each direction.
@@ -28,10 +28,6 @@ extension Connections {
     defer { parked = waiting }
     return waiting.next(bursts) { find($0)?.pointee.isBursty == true }
   }
-
-  /// Whether new input with much work has to be parked.
-  @inline(__always)
-  func defersWork(_ shard: borrowing Shard) -> Bool { shard.turn.inputBudget.isSpent || parked.areWaiting }
 
   /// Blocks a connection that is backed up, or parks it if the turn's budget is spent. Returns whether it did either.
   @inline(__always)

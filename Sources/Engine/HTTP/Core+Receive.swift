@@ -37,9 +37,9 @@ extension Core {
     guard connection.pointee.state == .open else { return }
     connection.pointee.activity = monotonicMilliseconds
     guard !connection.pointee.isLast else { return }  // what follows the last request is nobody's
-    if connection.pointee.isBulk, connections.defersWork(shard) || connections.bursts.isReached,
-      connection.pointee.peer?.pointee.isInValue != true,
-      !connection.pointee.isBlocked, connections.park(connection, unparsed: count, shard)
+    if connection.pointee.isBulk,
+      shard.turn.inputBudget.isSpent || connections.parked.areWaiting || connections.bursts.isReached,
+      connections.parkBulk(connection, bytes, count, endpointTable, shard)
     {
       connection.pointee.input.append(bytes, count)
       return connections.boundInput(connection, &shard)
@@ -155,7 +155,10 @@ extension Core {
           connections.block(connection, &shard)
           break
         }
-        if resource.isReport, connections.defersWork(shard), connections.park(connection, unparsed: .max, shard) {
+        if resource.isReport,
+          connections.parkReport(
+            connection, headCount: Int(requests.head.pointee.headCount), unparsed: count &- used, shard)
+        {
           break
         }
       }

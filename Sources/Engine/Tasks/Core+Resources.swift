@@ -65,6 +65,11 @@ extension Core {
       guard endpoint.takes(head.pointee.method) else { throw .methodNotAllowed }
       let limit = bodyLimit(endpoint)
       guard body.count <= limit.bytes else { throw shard.tooLong(limit) }
+      if resource.isReport, connections.refusesReport(to: entry.connection) {
+        shard.turn.inputBudget.charge(TurnBudget.stepCost)
+        shard.metrics.count(.overloaded)
+        throw .overloaded
+      }
       // A batch has a more helpful message of its own, and is charged by its size.
       if endpoint.route != .batch {
         try head.pointee.refuseConditions()
