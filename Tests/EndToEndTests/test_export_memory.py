@@ -40,6 +40,8 @@ class Snapshot:
 @pytest.mark.parametrize("has_folder", [True, False])
 def test_a_large_partition_with_amendments(tmp_path, has_folder):
     snapshot, large = Snapshot(), b"x" * (1 << 20)
+    settings = b'{"mode":"atomic"}'
+    snapshot.add(1, struct.pack("<II", 1, len(settings)) + (b"m" + settings).ljust(padded(1 + len(settings)), b"\0"))
     offsets = [snapshot.add(2, record(b"%d" % number, large)) for number in range(150)]
     snapshot.add(6, struct.pack("<Q", offsets[3]) + record(b"1", b"older"))
     snapshot.add(6, bytes(8) + record(b"1", b"newer") + record(b"new", b"v"))
