@@ -30,7 +30,8 @@ def test_an_error_of_a_proxy_is_neither_a_missing_key_nor_a_refusal(node, space,
         for call, result in (values.get, 1), (values.increment, 2), (values.delete, True):
             replace_next_response(proxy, status)
             assert call("n") == result
-        proxy.on_response = lambda _: page(status)
+        # If a health check got the page too, the client might never send the write.
+        proxy.on_response = lambda data: page(status) if b"ETag" in data else data
         with pytest.raises(kvd.UnknownOutcomeError):
             values.increment("n", timeout=0.6)
 
