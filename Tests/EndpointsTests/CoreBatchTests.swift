@@ -40,10 +40,12 @@ struct CoreBatchTests {
     ])
   func repetitions(form: String) {
     let long = String(repeating: "k", count: TestNode.limits.key + 1)
-    let pairs = [("a", "YQ=="), ("b", "Yg=="), ("", ""), ("c", ""), (long, ""), ("d", "Yw=="), ("a", "ZA==")]
+    let pairs =
+      [("a", "YQ=="), ("b", "Yg=="), ("", ""), ("c", ""), (long, ""), ("d", "Yw=="), ("a", "ZA==")]
       + [(#"\u0065"#, "ZQ=="), ("f", #"Z\u0067=="#), ("é", "Zg=="), ("g", "Zw=="), ("h", "aA==")]
     let map = form.contains("map") ? #","map":"m""# : ""
-    let operations = pairs.map { form.replacing("V", with: $1).replacing("K", with: $0) }
+    let operations =
+      pairs.map { form.replacing("V", with: $1).replacing("K", with: $0) }
       + pairs.map { operation("get", $0.0, map) }
     let (together, apart) = (TestNode(), TestNode())
     let expected = operations.map { apart.ask("POST", "/v1/batch", body: batch($0)).text.dropFirst().dropLast(2) }
