@@ -95,15 +95,13 @@ def test_large_values_can_be_overwritten_in_a_full_cluster(cluster):
     assert [nodes[0].call("PUT", path, value).status for path in 3 * paths] == [200] * 3 * len(paths)
 
 
-@pytest.mark.parametrize(("writers", "refusals"), [(8, 0), (40, 30)])
-def test_a_cache_of_large_values_keeps_taking_writes(cluster, writers, refusals):
-    """The values of 8 writers always fit into an owner's buffers. Those of 40 do not if that owner falls behind."""
+def test_a_cache_of_large_values_keeps_taking_writes(cluster):
     nodes, value = start_small(cluster, "--evict", "lru"), bytes(1 << 20)
 
     def write(number):
         return put_all(nodes[number % HOSTS], [f"/large{number}?timeout=25s"], value)[0]
 
-    with ThreadPoolExecutor(writers) as pool:
+    with ThreadPoolExecutor(40) as pool:
         seen = list(pool.map(write, range(600)))
-    assert set(seen) <= {201, 503} and seen.count(503) <= refusals
+    assert set(seen) == {201}
     assert set(put_all(nodes[0], [f"/small{number}" for number in range(2000)], b"v")) == {201}
