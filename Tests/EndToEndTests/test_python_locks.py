@@ -170,7 +170,8 @@ def test_waiters_beyond_the_limit_share_connections_and_block_no_other_lock(node
                 tasks = asyncio.gather(*(work(kv.map(space)) for _ in range(12)))
                 assert not await kv.map(space).lock("door").acquire(timeout=0.1)
                 assert await kv.map(space).lock("window").acquire(timeout=5)
-                assert sum(b"&wait=" in data for data in proxy.requests) <= 5
+                # The holder, the attempt that timed out, and three waiters.
+                assert sum(b"/door" in data and b"&wait=" in data for data in proxy.requests) <= 5
             await asyncio.wait_for(tasks, 20)
 
     monkeypatch.setattr("kvd._core.MAX_WAITING", 3)
