@@ -57,6 +57,8 @@ package struct ClientWatch: Sendable {
   /// removals needn't be told.
   package private(set) var offsets: [UInt64]
   private var asOf = [UInt64?](repeating: nil, count: partitionCount)
+  /// Whether the program may know keys of a log that was empty at its offset, and so needs all removals of that log.
+  private let isResumed: Bool
   private var sources: [Source] = []
   /// See `ChangePage.keyspace`.
   private var keyspace: UInt8 = 0
@@ -73,8 +75,7 @@ package struct ClientWatch: Sendable {
     self.prefix = prefix
     self.offsets = offsets ?? [UInt64](repeating: 0, count: partitionCount)
     precondition(self.offsets.count == partitionCount)
-    // Keys may have come into an empty log and are known, though their records aren't: then removals are told, too.
-    if let offsets { for partition in 0..<partitionCount where offsets[partition] == 0 { asOf[partition] = 0 } }
+    isResumed = offsets != nil
   }
 
   /// Whether all that existed has been told.
@@ -118,7 +119,9 @@ package struct ClientWatch: Sendable {
     } else {
       for partition in 0..<partitionCount where self.source[partition] == number {
         page.places.append(ChangePage.Place(partition, offsets[partition]))
-        if let known = asOf[partition] { page.places.append(ChangePage.Place(partition, known, isAsOf: true)) }
+        if let known: UInt64 = asOf[partition] ?? (isResumed && offsets[partition] == 0 ? 0 : nil) {
+          page.places.append(ChangePage.Place(partition, known, isAsOf: true))
+        }
       }
     }
     var terms = ClientTerms()

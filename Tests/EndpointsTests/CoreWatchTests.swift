@@ -243,6 +243,28 @@ struct CoreWatchTests {
     node.checkAtRest()
   }
 
+  @Test("a client that is ahead of the shared reader gets the deletion of the first key in a log")
+  func aheadOfEmptyLog() throws {
+    let node = TestNode()
+    _ = Follower(node)
+    node.advance(100)
+    // The shared reader loses its source, and asks again only later.
+    let shared = try #require(node.cores[0].state.watches.maps[[]]?.subscriptions.first?.reader)
+    shared.isQueued = true
+    node.turn(0) { $0.resetFeed() }
+    node.advance(100)
+    _ = node.ask("PUT", "/k", body: "v")
+    var follower = Follower(node)
+    node.advance(100)
+    _ = node.ask("DELETE", "/k")
+    follower.read(node.partition)
+    #expect(follower.values == ["k": "v"])
+    node.cores[0].state.watches.ready.append(shared)
+    node.advance(3_000)
+    follower.read(node.partition)
+    #expect(follower.names == ["put", "mark", "delete", "mark"])
+  }
+
   @Test("marks continue while several cores have changes all the time")
   func marksUnderLoad() {
     let node = TestNode(cores: 3)

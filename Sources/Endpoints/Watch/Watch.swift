@@ -65,15 +65,24 @@ struct Watch {
   /// removals needn't be told.
   var offsets = [UInt64](repeating: 0, count: partitionCount)
   var asOf: [Int: UInt64] = [:]
+  /// The partitions in which its clients know no key, until all logs are known. In any other, the offset 0 only says
+  /// that the log was empty once: a client may have learnt of a key since, and must get its removal.
+  private var blank: PartitionSet = .all
   private(set) var sources: [Source] = []
   /// By partition, which of them tells about it; -1 for none.
   private var source = [Int16](repeating: -1, count: partitionCount)
   /// How many partitions nobody tells about.
   private(set) var untold = partitionCount
 
+  /// For a client that knows nothing.
   init(_ topic: WatchTopic, life: UInt32) {
     self.topic = topic
     self.life = life
+  }
+
+  /// For clients that know the logs at least up to these offsets.
+  init(_ topic: WatchTopic, life: UInt32, offsets: [UInt64]) {
+    (self.topic, self.life, self.offsets, blank) = (topic, life, offsets, PartitionSet())
   }
 
   /// The same position and sources, for a new reader of a longer prefix.
@@ -96,7 +105,9 @@ struct Watch {
 
   private func add(_ partition: Int, to places: inout [ChangePage.Place]) {
     places.append(ChangePage.Place(partition, offsets[partition]))
-    if let known = asOf[partition] { places.append(ChangePage.Place(partition, known, isAsOf: true)) }
+    if let known: UInt64 = asOf[partition] ?? (offsets[partition] == 0 && !blank.contains(partition) ? 0 : nil) {
+      places.append(ChangePage.Place(partition, known, isAsOf: true))
+    }
   }
 
   /// Sets how far a partition's log is known, as a list of places says it: one of the first time comes behind.
@@ -167,7 +178,7 @@ struct Watch {
     let isFirst = !sources[number].isWhole
     let places = page.places.filter { source[$0.partition] == Int16(number) }
     changes.resets = places.filter(\.resets).map(\.partition)
-    for partition in changes.resets { set(ChangePage.Place(partition, 0)) }
+    forget(changes.resets)
     var rest = records
     let stub = page.stub(records)
     for index in 0..<page.count {
@@ -207,13 +218,21 @@ struct Watch {
       setSource(-1, of: partition)
     }
     if told.isEmpty { lose(number) }
+    if isWhole { blank = PartitionSet() }
     return !told.isEmpty
   }
 
   /// What is known of these partitions is void: all that they have follows.
   mutating func reset(_ partitions: [Int], into piece: inout WatchPiece) {
     piece.appendReset(partitions)
-    for partition in partitions { set(ChangePage.Place(partition, 0)) }
+    forget(partitions)
+  }
+
+  private mutating func forget(_ partitions: [Int]) {
+    for partition in partitions {
+      set(ChangePage.Place(partition, 0))
+      blank.insert(partition)
+    }
   }
 
   // MARK: Marks
@@ -241,9 +260,7 @@ struct Watch {
     let life = bytes[..<4].reduce(UInt32(0)) { $0 << 8 | UInt32($1) }
     guard let offsets = ChangePage.offsets(bytes[4...], most: ChangePage.Place.end - 1) else { return nil }
     guard life == self.life ^ modeBits else { return false }
-    self.offsets = offsets
-    // It may know of keys that came after the mark into a log that was empty, and must hear of their removals.
-    for partition in 0..<partitionCount where offsets[partition] == 0 { asOf[partition] = 0 }
+    self = Watch(topic, life: self.life, offsets: offsets)
     return true
   }
 }

@@ -54,8 +54,7 @@ struct WatchState {
     let topic: WatchTopic = position.topic
     // While only one prefix is watched, the owners need not send the rest of the map.
     let prefix: [UInt8] = context.state.watches.maps[topic.map] == nil ? topic.prefix : []
-    var watch: Watch = Watch(WatchTopic(map: topic.map, prefix: prefix), life: position.life)
-    watch.offsets = position.offsets
+    let watch: Watch = Watch(WatchTopic(map: topic.map, prefix: prefix), life: position.life, offsets: position.offsets)
     return Subscription(watch, &context).addChannel(topic, now: context.monotonic)
   }
 

@@ -196,8 +196,7 @@ final class WatchTask: HTTPTask, RequestTask {
   /// Has a member read the logs by itself, from the position before its next chunk.
   func detach(at offsets: [UInt64], _ context: inout some TaskHost) {
     guard let channel, let subscription = channel.subscription else { preconditionFailure("not a member") }
-    var watch: Watch = Watch(channel.topic, life: subscription.reader.watch.life)
-    watch.offsets = offsets
+    var watch: Watch = Watch(channel.topic, life: subscription.reader.watch.life, offsets: offsets)
     known.raise(&watch.offsets)
     leave(&context)
     readAlone(watch, markedAt: context.monotonic, &context)
