@@ -71,6 +71,8 @@ struct SlotFlags: OptionSet {
   static let throttled = SlotFlags(rawValue: 1 << 23)
   /// io_uring: the last receive into buffers was a multishot one.
   static let multishot = SlotFlags(rawValue: 1 << 24)
+  /// io_uring: in `UringBackend.backlog`.
+  static let backlogged = SlotFlags(rawValue: 1 << 25)
   /// Taken beyond the owner's limit of connections.
   static let overflow = SlotFlags(rawValue: 1 << 16)
 }

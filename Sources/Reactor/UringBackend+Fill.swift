@@ -98,6 +98,6 @@ extension UringBackend {
 extension Slot {
   /// Whether a receive is to be submitted: nothing speaks against it, and the kernel has none.
   @inline(__always) var wantsReceive: Bool {
-    flags.isDisjoint(with: [.receiving, .paused, .ended, .failed, .connecting])
+    flags.isDisjoint(with: [.receiving, .paused, .ended, .failed, .connecting, .backlogged])
   }
 }

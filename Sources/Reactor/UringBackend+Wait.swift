@@ -20,6 +20,7 @@ extension UringBackend {
     guests.review {
       $0.pointee.didWait(areQuietSendsDone)
       return $0.pointee.quietCount != 0 || $0.pointee.hasEvents || $0.pointee.common.nextRetry != .max
+        || !$0.pointee.backlog.isEmpty
     }
     translate()
   }
@@ -30,9 +31,10 @@ extension UringBackend {
   /// Returns the time until which this loop can wait.
   @inline(__always)
   private mutating func willWait() -> UInt64 {
+    if !backlog.isEmpty { advanceBacklog() }
     if firstToReceive != 0 { startReceiving() }
     if common.events.isTaken { common.events.startTurn() }
-    return common.nextRetry
+    return backlog.isEmpty ? common.nextRetry : 0
   }
 
   @inline(__always)
@@ -54,7 +56,7 @@ extension UringBackend {
 
   /// Completions that are enough for a turn. A receive that goes on and on makes 32 in one go, and shall not be asked
   /// for more before its owner has seen these.
-  private static var plenty: UInt32 { 32 }
+  static var plenty: UInt32 { 32 }
 
   /// Has the kernel make the completions of what has happened. Since Linux 6.13 a wait that slept makes only as many as
   /// it waited for, that is one, and any other some 20; the rest would come with the next turn.

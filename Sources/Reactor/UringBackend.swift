@@ -25,6 +25,8 @@ struct UringBackend: ~Copyable {
   let datagrams: UnsafeMutablePointer<UnsafeMutablePointer<DatagramBuffers>?>
   /// The first of the slots to begin receiving from when the next turn starts, plus one; chained by `Slot.next`.
   var firstToReceive: UInt32 = 0
+  /// The throttled sockets that wait for their turn to be read.
+  var backlog: ArraySlice<SocketID> = []
   /// Bytes received since a receive last emptied its socket.
   var burstBytes: Int = 0
   /// `LoopOptions.multishotBytes`; 0 if the kernel has no such limit.
@@ -241,7 +243,9 @@ struct UringBackend: ~Copyable {
       }
     }
     if result <= 0 { receiveEnded(slot, index, -result) }
-    if flags & IORING_CQE_F_MORE == 0 { settle(slot, index) }
+    guard flags & IORING_CQE_F_MORE == 0 else { return }
+    if slot.pointee.flags.contains(.throttled) { queueIfUnread(slot, index, result: result, flags: flags) }
+    settle(slot, index)
   }
 
   @inline(never)

@@ -3,6 +3,9 @@ import Testing
 
 @testable import Reactor
 
+/// epoll has no shared buffers, and reports ready sockets round-robin.
+private let rings: [Backend] = backends.filter { $0 == .ioUring }
+
 /// What a loop's owner asks to be put in a place of its own.
 @Suite("Bytes straight to their place, on each backend") struct FillTests {
   @Test("come whole and in order, however placed and plain receives take turns", arguments: backends)
@@ -38,6 +41,32 @@ import Testing
     #expect(filled > 1 << 20)
     server.loop.close(server.accepted[0])
     try server.turn("closed") { server.count(.closed) == 1 }
+  }
+
+  @Test("of a single request pass throttled sockets that have more than the buffers take", arguments: rings)
+  func backlog(_ backend: Backend) throws {
+    let server = try Server(backend) { ($0.receiveBytes, $0.receiveBuffers) = (4096, 16) }
+    let clients = try (1...100).map { count in
+      let client = try Client(server.address)
+      try server.turn("accepted") { server.count(.accepted) == count }
+      return client
+    }
+    server.loop.throttle(server.accepted, to: 1024)
+    _ = server.turns(until: Clock.monotonic() + 1_000_000)
+    let input = pattern(32 << 10, seed: 4)
+    for client in clients.dropFirst() {
+      try #require(client.write(input[...]) == input.count)
+      try client.awaitDelivery()
+    }
+    try server.turn("all are being read") { server.received.count == 99 }
+    for count in 1...20 {
+      clients[0].write("x")
+      try clients[0].awaitDelivery()
+      server.turn(deadline: 0)
+      try #require(server.received[server.accepted[0]]?.count == count)
+    }
+    #expect(server.received.values.allSatisfy { $0.count < input.count })
+    try server.turn("all arrives") { server.received.values.count { $0 == input } == 99 }
   }
 
   @Test("are few in each turn, however much a sender has queued", arguments: backends)

@@ -130,7 +130,8 @@ extension Connections {
     countInput(connection)
     guard connection.pointee.isBlocked else { return }
     throttle.noteKept(connection.pointee.input.count, limit: memory.limits[.input])
-    if connection.pointee.input.count > shard.limits.head + (64 << 10), !connection.pointee.isPaused {
+    let isExcess: Bool = throttle.isActive || connection.pointee.input.count > shard.limits.head + (64 << 10)
+    if isExcess, !connection.pointee.isPaused {
       connection.pointee.isPaused = true
       shard.effects.append(.pause(connection.pointee.id))
     }

@@ -4,7 +4,7 @@
 package struct InputThrottle {
   /// An upper bound on the input that blocked connections have gained since the last review.
   fileprivate var added: Int = 0
-  fileprivate var isActive: Bool = false
+  fileprivate(set) var isActive: Bool = false
   /// When `Connections.reviewInput` is due (monotonic nanoseconds).
   package fileprivate(set) var reviewTime: UInt64 = .max
 
