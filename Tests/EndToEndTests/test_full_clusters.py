@@ -6,8 +6,10 @@ from itertools import count, islice
 
 import pytest
 
+import frames
+from http1 import request
 from node import until
-from pipelines import fill, get_all, metric, put_all
+from pipelines import fill, get_all, metric, put_all, statuses
 
 HOSTS = 5
 
@@ -105,3 +107,31 @@ def test_a_cache_of_large_values_keeps_taking_writes(cluster):
         seen = list(pool.map(write, range(600)))
     assert set(seen) == {201}
     assert set(put_all(nodes[0], [f"/small{number}" for number in range(2000)], b"v")) == {201}
+
+
+def write_twice_over_http(node, key, value):
+    return statuses(node, [request("PUT", f"/{key}?timeout=25s", body) for body in (value, b"v")])
+
+
+def write_twice_over_frames(node, key, value):
+    with node.frames() as client:
+        numbers = client.post_long(key.encode(), value), client.post(frames.operation(frames.PUT, key.encode(), b"v"))
+        return [client.results(number, 1)[0].status for number in numbers]
+
+
+@pytest.mark.parametrize("write_twice, size, cores", [
+    (write_twice_over_http, 1 << 20, 1), (write_twice_over_http, 3 << 20, 1), (write_twice_over_http, 1 << 20, 2),
+    (write_twice_over_frames, 1 << 20, 1)])
+def test_a_burst_into_a_small_cache_waits_and_keeps_its_order(cluster, write_twice, size, cores):
+    nodes, value = start_small(cluster, "--evict", "lru", "--cores", str(cores), "--shards", "1"), bytes(size)
+
+    def write(number):
+        if number % 2:
+            return write_twice(nodes[number % HOSTS], f"replaced{number}", value)
+        return put_all(nodes[number % HOSTS], [f"/kept{number}?timeout=25s"], value)
+
+    with ThreadPoolExecutor(150) as pool:
+        seen = list(pool.map(write, range((450 << 20) // size)))
+    assert {tuple(each) for each in seen[::2]} == {(201,)}
+    # The large value may have been evicted when the small one is stored.
+    assert {tuple(each) for each in seen[1::2]} <= {(201, 200), (201, 201)}

@@ -129,3 +129,11 @@ def test_copies_of_cached_values_follow_the_memory(cluster):
     paths = [f"/v1/maps/c/{number}" for number in range(2000)]
     until(lambda: set(put_all(nodes[0], paths, bytes(20_000)) + get_all(nodes[0], paths)) == {200}, "all are stored")
     assert 0 < metric(nodes[0], 'kvd_memory_bytes{kind="cached_copies"}') <= 7 << 20
+
+
+@pytest.mark.parametrize("cores", [1, 4])
+def test_uploads_that_together_exceed_a_cache_take_turns(start, cores):
+    node, value = start("--cores", str(cores), "--shards", "1", "--evict", "lru", memory="128MiB"), bytes(24 << 20)
+    with ThreadPoolExecutor(12) as pool:
+        seen = pool.map(lambda number: put_all(node, [f"/large{number}"], value)[0], range(36))
+        assert set(seen) == {201}

@@ -129,6 +129,8 @@ class Node:
         return Connection(self.address, **options)
 
     def frames(self, **options):
+        if self.host:
+            return self.host.inside(lambda: FrameConnection(self.peer_address, **options))
         return FrameConnection(self.peer_address, **options)
 
     def call(self, method, target, body=None, headers=None):

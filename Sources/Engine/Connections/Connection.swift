@@ -116,6 +116,7 @@ package struct Connection {
   /// Bytes that are reserved for the body or frame that is being received.
   var grantedBytes: Int {
     if let body { return body.pointee.reservation.granted }
+    if let long = peer?.pointee.long { return long.pointee.reservation.granted }
     return peer?.pointee.reservation.granted ?? 0
   }
 

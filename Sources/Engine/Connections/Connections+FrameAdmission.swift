@@ -18,4 +18,13 @@ extension Connections {
     memory.takeGrant(in: .frames, for: .connection(connection.pointee.id), into: &peer.pointee.reservation)
     return false
   }
+
+  /// For the value of a put that follows its frame. Returns true if it has blocked the connection.
+  mutating func mustWait(_ connection: UnsafeMutablePointer<Connection>, forValue count: Int, _ shard: inout Shard)
+    -> Bool
+  {
+    let isPaced: Bool = shard.pacesUploads && count > Limits.largeValue && !connection.pointee.peer!.pointee.isOfNode
+    return isPaced && mustWait(connection, for: min(count, memory.largestBodyClaim), in: .bodies, &shard)
+      || mustWait(connection, toStore: count, &shard)
+  }
 }

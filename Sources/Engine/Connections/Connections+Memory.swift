@@ -8,13 +8,15 @@ extension Connections {
   /// Whether so much has changed that the ledger must know before the next periodic report.
   @inline(__always) func isReportDue(_ store: borrowing Store) -> Bool {
     let pinned: Int = store.pinnedDeadPages &<< PageAllocator.pageShift
-    return (transitBytes ^ memory.reported[.transit]) | (pinned ^ memory.reported.pinned) >= CoreLedger.granularity
+    let changes: Int = (transitBytes ^ memory.reported[.transit]) | (unstoredBytes ^ memory.reported.unstored)
+    return changes | (pinned ^ memory.reported.pinned) >= CoreLedger.granularity
   }
 
   /// Adds the connections' memory to that of the rest of the core, reports it, and applies the new limits.
   mutating func report(adding others: MemoryUsage, _ shard: borrowing Shard) {
     var usage: MemoryUsage = others
     usage[.transit] = transitBytes & -CoreLedger.granularity
+    usage.unstored = unstoredBytes & -CoreLedger.granularity
     usage[.output] = chunks.footprint
     usage[.input] = inputBytes
     usage[.clients] += high * MemoryLayout<Connection>.stride

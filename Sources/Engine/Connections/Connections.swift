@@ -37,6 +37,8 @@ package struct Connections: ~Copyable {
   var nextSweep = UInt64.max
   /// Bytes of jobs and queued operations, as of the last turn.
   var queuedBytes: Int = 0
+  /// This core's part of `MemoryUsage.unstored`.
+  var unstoredBytes: Int = 0
   /// Bytes of unparsed input.
   var inputBytes: Int = 0
   /// The core's access to the node's `MemoryLedger`.

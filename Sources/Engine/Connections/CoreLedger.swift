@@ -77,7 +77,7 @@ package struct CoreLedger {
       granted = $0.limits(forCoreUsing: usage)
     }
     limits = granted
-    if usage.total < old.total, deadline != .max { deadline = 0 }
+    if usage.total < old.total || usage.unstored < old.unstored, deadline != .max { deadline = 0 }
   }
 
   /// Reserves bytes for `takeGrant`. If it returns false, the caller must `wait`.
@@ -117,6 +117,12 @@ package struct CoreLedger {
     guard let held = grant, held.owner == owner, held.pool == pool else { return 0 }
     grant = nil
     return held.bytes
+  }
+
+  /// Undoes `takeGrant`, for an owner that parses its request again.
+  mutating func restoreGrant(_ bytes: Int, in pool: BufferPool, for owner: Owner) {
+    releaseGrant()
+    (grant, deadline) = (Claim(owner: owner, pool: pool, bytes: bytes, deadline: 0), 0)
   }
 
   /// Changes a pool's total regardless of its limit.

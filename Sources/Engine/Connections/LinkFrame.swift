@@ -31,9 +31,11 @@ struct LinkFrame {
   var isLongWait: Bool = false
   /// The partition of all its operations, if it has a value to interleave or must stay behind one.
   var partition: PartitionID?
-  /// Of a long operation that wasn't executed and is to be sent again: who waits, and the version of the topology
-  /// that is to be known before.
-  var again: (token: WaitToken, version: UInt64)?
+  /// Whether later operations on its key wait for its result, so that it may be sent again after a refusal.
+  var blocksKey: Bool = false
+  /// Of a long operation that wasn't executed and is to be sent again: who waits, the version of the topology that is
+  /// to be known before, and the result if its time ends first.
+  var again: (token: WaitToken, version: UInt64, cause: Problem)?
   /// What keeps it: its link, and each chunk of output that points into it.
   var holds = 1
 

@@ -179,7 +179,7 @@ struct PendingRequests {
 }
 
 /// A put whose value follows its frame: a copy of the frame, and where the value goes.
-struct LongValue {
+struct LongValue: ~Copyable {
   /// A copy of the frame; it ends where the value starts.
   var frame: UnsafeMutableRawPointer
   /// The extent that the value is received into; nil when it is only skipped, because `problem` says why.
@@ -191,6 +191,7 @@ struct LongValue {
   var remaining: Int
   /// Monotonic nanoseconds when the frame came.
   var started: UInt64
+  var reservation: Reservation = Reservation()
 }
 
 /// A record that is being received: its frame is there, its value follows and goes where it will stay.

@@ -158,6 +158,7 @@ extension Core {
     if case .revision = waiter.wait {
       operations.readers.awaitingRevision.append(waiter)
     } else {
+      waiter.isCongested = links.reachesOwner(of: waiter.partition, shard)
       operations.enqueue(waiter, shard)
     }
     return true

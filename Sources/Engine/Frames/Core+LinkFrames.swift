@@ -162,6 +162,10 @@ extension Core {
       tryAgain(entry, of: request, version: 0)
       return true
     }
+    if request.pointee.blocksKey, !isShuttingDown, reply.lacksMemory {
+      tryAgain(entry, of: request, version: 0, cause: .makingRoom)
+      return true
+    }
     // Pages have reserved their memory.
     if reply.length > Limits.largeValue, [.get, .pointerGet, .takeMessages, .readGroups].contains(answer.pointee.kind),
       !connections.admits(reply.length)

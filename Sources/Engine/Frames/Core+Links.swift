@@ -295,6 +295,7 @@ extension Core {
   mutating func drop(_ frame: UnsafeMutablePointer<LinkFrame>) {
     frame.pointee.holds -= 1
     guard frame.pointee.holds == 0 else { return }
+    links.countValue(of: frame, by: -1)
     _ = hold(frame)
     if let staged = frame.pointee.staged { shard.discard(staged) }
     frame.pointee.deallocate()

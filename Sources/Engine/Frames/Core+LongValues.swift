@@ -24,7 +24,7 @@ extension Core {
       try connections.access.check(
         operation.pointee.kind, view.record.map, connection, peer, key: view.record.key, body: nil)
       if view.operation == .put {
-        guard !connections.mustWait(connection, toStore: count, &shard) else { return false }
+        guard !connections.mustWait(connection, forValue: count, &shard) else { return false }
         staged = try stage(view, operation, count)
       }
       if staged == nil {
@@ -40,6 +40,7 @@ extension Core {
     long.initialize(
       to: LongValue(
         frame: copy, staged: staged, collected: collected, problem: problem, remaining: count, started: monotonic))
+    connections.memory.takeGrant(in: .bodies, for: .connection(connection.pointee.id), into: &long.pointee.reservation)
     peer.pointee.long = long
     if count == 0 { finishLongValue(connection, peer, long) }
     return true
@@ -153,6 +154,7 @@ extension Core {
     peer.pointee.long = nil
     if let staged = long.pointee.staged { connections.discard(staged, of: connection, &shard) }
     if let collected = long.pointee.collected { connections.memory.free(UnsafeRawBufferPointer(collected)) }
+    connections.memory.release(&long.pointee.reservation)
     long.pointee.frame.deallocate()
     long.deinitialize(count: 1)
     long.deallocate()

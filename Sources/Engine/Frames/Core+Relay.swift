@@ -38,6 +38,7 @@ extension Core {
     guard isSmall || link.pointee.bytes <= limits.linkBytes / 16 || link.pointee.bytes + size <= limits.linkBytes,
       operations.postponed.count < limits.waitingAnswers
     else {
+      if shard.pacesUploads, size > Limits.largeValue { return OperationResult(.makingRoom) }
       shard.metrics.count(.overloaded)
       return OperationResult(.ownerBusy)
     }
@@ -126,6 +127,11 @@ extension Core {
     link.pointee.operations += 1
     if operation.pointee.staged != nil || form.value.count > limits.stagedBody {
       let frame = link.writeLong(operation, form, token)
+      links.countValue(of: frame, by: 1)
+      if shard.pacesUploads, operation.pointee.kind == .put, !RelayedPoll.mayWait(operation), !isShuttingDown {
+        operations.queue.block(operation.pointee.key, behind: token)
+        frame.pointee.blocksKey = true
+      }
       if isBehind || frame.pointee.valueCount > limits.uninterruptedValue {
         (frame.pointee.partition, link.pointee.hasInterleaved) = (partition, true)
       }
@@ -250,8 +256,12 @@ extension Core {
   /// An operation that was surely not executed waits until it can be sent again, in front of those of its partition
   /// that were never sent.
   ///
-  /// - Parameter version: of the topology that should be known before; 0 for any newer or after a moment.
-  mutating func tryAgain(_ entry: LinkFrame.Entry, of frame: UnsafeMutablePointer<LinkFrame>, version: UInt64) {
+  /// - Parameters:
+  ///   - version: of the topology that should be known before; 0 for any newer or after a moment.
+  ///   - cause: why it was not executed, unless its owner has moved or is unreachable.
+  mutating func tryAgain(
+    _ entry: LinkFrame.Entry, of frame: UnsafeMutablePointer<LinkFrame>, version: UInt64, cause: Problem? = nil
+  ) {
     guard let answer = operations.postponed.find(entry.token) else { return }
     let isWrite = answer.pointee.kind.isWrite
     let moved: Problem =
@@ -266,7 +276,7 @@ extension Core {
     operations.postponed.postpone(entry.token, to: answer.pointee.deadline - UInt64(limits.linkGrace))
     if frame.pointee.isLong {
       // Its value may still be lent to the connection: it waits from when that has let go of it.
-      frame.pointee.again = (entry.token, version)
+      frame.pointee.again = (entry.token, version, cause ?? .ownerMoved)
       return
     }
     let view = OperationView(frame.pointee.base + Int(entry.offset))

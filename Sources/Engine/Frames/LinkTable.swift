@@ -16,6 +16,15 @@ package struct LinkTable: ~Copyable {
   /// When to look at them, in monotonic milliseconds.
   var nextTick = UInt64.max
   var cork = LinkCork()
+  /// Bytes of the values that follow their frames, and of those among them that are copies on the heap.
+  private(set) var valueBytes: Int = 0
+  private(set) var copiedValueBytes: Int = 0
+
+  /// Counts the value of a frame that was created (1) or is about to be freed (-1).
+  mutating func countValue(of frame: UnsafeMutablePointer<LinkFrame>, by sign: Int) {
+    valueBytes += sign * frame.pointee.valueCount
+    if frame.pointee.block != nil { copiedValueBytes += sign * frame.pointee.valueCount }
+  }
 
   /// What is wrong with them; nil if nothing is.
   func checkInvariants() -> String? {

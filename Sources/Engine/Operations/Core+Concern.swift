@@ -287,7 +287,7 @@ extension Operation {
 extension Shard {
   /// Bytes that an operation will write: an edit writes the old value, too.
   fileprivate func body(_ operation: UnsafePointer<Operation>) -> Int {
-    if operation.pointee.staged != nil { return 0 }
+    if let staged = operation.pointee.staged { return store.bytesToAwait(for: staged) }
     let old = operation.pointee.kind == .put ? nil : store.find(operation.pointee.key, now: wall)
     return operation.pointee.body.count + (old?.room ?? 0)
   }

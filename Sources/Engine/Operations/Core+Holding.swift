@@ -23,8 +23,9 @@ extension Core {
     if let staged = operation.pointee.staged {
       return operations.queue.valueBytes + staged.value.count <= connections.memory.capacity
     }
-    return operations.queue.bytes + operation.pointee.body.count + operation.pointee.key.keyCount <= limits.linkBytes
-      && (operations.queue.bytes < CoreLedger.granularity || connections.isBelow(percent: 100))
+    let (bytes, percent): (Int, Int) = shard.holdingLimit(for: operation)
+    return operations.queue.bytes + operation.pointee.body.count + operation.pointee.key.keyCount <= bytes
+      && (operations.queue.bytes < CoreLedger.granularity || connections.isBelow(percent: percent))
   }
 
   /// Keeps an operation that `mayHold`, until it can be executed or its time is over.
@@ -38,6 +39,7 @@ extension Core {
       token: token, partition: operation.pointee.key.partition, isRelayed: operation.pointee.isRelayed,
       bytes: RequestForm(operation).copy())
     if let staged = operation.pointee.staged { waiter.value = .staged(staged) }
+    waiter.isCongested = links.reachesOwner(of: waiter.partition, shard)
     operations.enqueue(waiter, shard)
   }
 
@@ -49,7 +51,7 @@ extension Core {
     guard operations.queue.count < limits.heldOperations,
       operations.queue.valueBytes + count <= connections.memory.capacity
     else {
-      complete(attempt.token, OperationResult(.ownerMoved))
+      complete(attempt.token, OperationResult(attempt.cause))
       return false
     }
     let head = UnsafeRawBufferPointer(
@@ -66,7 +68,8 @@ extension Core {
     frame.pointee.staged = nil
     frame.pointee.block = nil
     shard.metrics.count(.held)
-    operations.postponed.change(attempt.token, .owner, OperationResult(.ownerMoved))
+    operations.postponed.change(attempt.token, .owner, OperationResult(attempt.cause))
+    waiter.isCongested = links.reachesOwner(of: waiter.partition, shard)
     operations.enqueue(waiter, shard)
     return true
   }

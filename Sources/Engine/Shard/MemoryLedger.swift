@@ -28,6 +28,8 @@ package struct MemoryUsage: Sendable {
   private var bytes: InlineArray<11, Int> = InlineArray(repeating: 0)
   /// Of the data, removed values that are still being sent.
   var pinned: Int = 0
+  /// In a replicated cache, the values that have been received and that their owners have yet to execute.
+  var unstored: Int = 0
 
   /// The bytes of one account.
   package subscript(account: MemoryAccount) -> Int {
@@ -41,6 +43,7 @@ package struct MemoryUsage: Sendable {
   mutating func replace(_ old: MemoryUsage, with new: MemoryUsage) {
     for index in bytes.indices { bytes[index] += new.bytes[index] - old.bytes[index] }
     pinned += new.pinned - old.pinned
+    unstored += new.unstored - old.unstored
   }
 }
 
@@ -95,8 +98,9 @@ package struct MemoryLedger: Sendable {
   func excess(of pool: BufferPool) -> Int {
     let bytes: Int = reserved[pool.rawValue]
     let own: Int = bytes - min(maximumPool, max(BudgetPlan.minimumPool, bytes + available(to: .transit)))
+    guard pool == .bodies else { return own }
     // A body may cause a response that cannot wait, as a worker's reply does.
-    return pool == .bodies ? max(own, usage[.transit] - transitLimit) : own
+    return max(own, usage[.transit] - transitLimit, bytes + usage.unstored - maximumPool)
   }
 
   /// What each pool may take of `--memory` while the data is far from needing it.

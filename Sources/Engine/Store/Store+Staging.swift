@@ -119,6 +119,12 @@ extension Store {
   /// The staged value goes to another core, which counts its pages from then on.
   package mutating func lend(_ staged: StagedValue) { lentPages += staged.pageCount }
 
+  /// Bytes that a write waits for. A value that another core has received is not counted in this store yet.
+  func bytesToAwait(for staged: StagedValue) -> Int {
+    let isOwn: Bool = pages.owns(page: (staged.base - base) >> PageAllocator.pageShift)
+    return isOwn || isEvicting && staged.pageCount >= largestEvictingValue ? 0 : staged.valueStart + staged.filled
+  }
+
   /// A value that another core staged and lent counts here, from its commit or abandonment on.
   private mutating func borrow(_ staged: StagedValue) {
     if !pages.owns(page: (staged.base - base) >> PageAllocator.pageShift) { borrowedPages += staged.pageCount }

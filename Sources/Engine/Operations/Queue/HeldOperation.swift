@@ -14,6 +14,8 @@ struct HeldOperation {
   var wait = Wait.owner
   /// See `PostponedOperation.serial`.
   var serial: UInt64 = 0
+  /// Whether it waits although its owner is reachable.
+  var isCongested: Bool = false
 
   /// What it waits for.
   enum Wait {

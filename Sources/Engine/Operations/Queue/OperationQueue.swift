@@ -22,6 +22,8 @@ struct OperationQueue: ~Copyable {
   private(set) var bytes: Int = 0
   /// The bytes of their long values, which are kept outside the operations.
   private(set) var valueBytes: Int = 0
+  /// The bytes of both kinds, of the operations that are `isCongested`.
+  private(set) var congestedBytes: Int = 0
   /// When they are tried again even if no topology comes (monotonic nanoseconds).
   var nextTry: UInt64 = .max
   /// The link to each partition's owner by the previous topology, as in `Routes`.
@@ -59,6 +61,7 @@ struct OperationQueue: ~Copyable {
     partitions[Int(operation.partition.rawValue)].append(operation)
     occupied.insert(Int(operation.partition.rawValue))
     (count, bytes, valueBytes) = (count + 1, bytes + operation.bytes.count, valueBytes + operation.valueCount)
+    if operation.isCongested { congestedBytes += operation.bytes.count + operation.valueCount }
     nextTry = min(nextTry, shard.monotonic + (shard.cluster.hasLease ? Self.interval : Self.leaselessInterval))
   }
 
@@ -71,9 +74,17 @@ struct OperationQueue: ~Copyable {
     guard now >= nextTry else { return [] }
     var queues: [[HeldOperation]] = []
     while let index: Int = occupied.popFirst() { queues.append(partitions[index].removeAll()) }
-    (count, bytes, valueBytes, nextTry) = (0, 0, 0, .max)
+    (count, bytes, valueBytes, congestedBytes, nextTry) = (0, 0, 0, 0, .max)
     // The partition that has waited longest goes first, in case memory suffices only for some.
     return Array(queues.sorted { $0[0].serial < $1[0].serial }.joined())
+  }
+
+  /// Blocks a key until a relayed write is answered or returned.
+  mutating func block(_ key: KeyRef, behind token: WaitToken) {
+    allocatePartitions()
+    let index: Int = Int(key.partition.rawValue)
+    if !partitions[index].awaitsReplies { awaitingReplies.append(index) }
+    partitions[index].strand(token, key, until: .max)
   }
 
   func checkInvariants() -> String? {

@@ -22,8 +22,8 @@ struct PartitionQueue {
   private var unsent: [HeldOperation] = []
   /// The lowest serial in `returned`.
   private(set) var firstReturned: UInt64 = .max
-  /// Unanswered writes at previous owners, by key. Draining is brief and skips an owner that is down, but a paused one
-  /// can still return a write, so its key stays blocked until the write ends.
+  /// Unanswered writes that may be returned, by key. Draining is brief and skips a previous owner that is down, but a
+  /// paused one can still return a write, so its key stays blocked until the write ends. See also `PacedUploads`.
   private var stranded: [UInt64: [(token: WaitToken, until: UInt64)]] = [:]
 
   var isEmpty: Bool { returned.isEmpty && unsent.isEmpty }
@@ -61,7 +61,7 @@ struct PartitionQueue {
     state = tokens.isEmpty ? .unconfirmed : .draining(tokens, until: blocker?.until ?? until)
   }
 
-  /// Blocks a key behind a write that a previous owner has not answered.
+  /// Blocks a key behind a write that another node has not answered.
   mutating func strand(_ token: WaitToken, _ key: KeyRef, until: UInt64) {
     stranded[Self.identity(of: key), default: []].append((token, until))
   }

@@ -19,7 +19,7 @@ package struct MemoryQuota: Sendable {
   private let share: Int
   private let ceiling: Int
   /// Pages by which the core may overdraw the budget.
-  private let allowance: Int
+  let allowance: Int
   private var claimed = 0
   private var unclaimed: Int
 
