@@ -7,19 +7,7 @@ extension EpollBackend {
   /// See `Loop.add`.
   mutating func add(datagrams descriptor: Int32, _ family: Int32, tag: UInt16) throws(ReactorError) -> DatagramSocketID
   {
-    if datagramArena == nil {
-      let arena = UnsafeMutablePointer<MemoryRegion>.allocate(capacity: 1)
-      do throws(ReactorError) {
-        // Address space for the fullest turn; memory for those that come.
-        let most = common.options.datagramsPerTurn * LoopOptions.maximumDatagramSockets
-        let bytes = common.options.datagramStride * most
-        arena.initialize(to: try MemoryRegion.reserve(bytes, hugePages: false))
-      } catch {
-        arena.deallocate()
-        throw error
-      }
-      datagramArena = arena
-    }
+    try common.reserveDatagramArena()
     let index = common.datagrams.freeIndex
     common.datagrams.insert(index, descriptor, family, tag: tag)
     armDatagrams(index)
@@ -39,30 +27,10 @@ extension EpollBackend {
     let state = common.datagrams[data.index]
     // Removed since the kernel said so, perhaps with a new user of the place.
     guard data.matches(state.pointee.generation), state.pointee.descriptor >= 0 else { return }
-    // Each socket is ready at most once in a turn, so the arena has room for all.
-    let end = datagramsThisTurn + common.options.datagramsPerTurn
-    while datagramsThisTurn < end && common.events.room > 0 {
-      let name = datagramArena!.pointee.base + datagramsThisTurn * common.options.datagramStride
-      let bytes = name + DatagramTable.nameCount
-      var nameCount = socklen_t(DatagramTable.nameCount)
-      // With MSG_TRUNC the answer is the datagram's whole length.
-      let count = recvfrom(
-        state.pointee.descriptor, bytes, common.options.datagramBytes,
-        Int32(MSG_DONTWAIT) | Int32(MSG_TRUNC), name.assumingMemoryBound(to: sockaddr.self),
-        &nameCount)
-      if count < 0 {
-        let code = errno
-        if code == EAGAIN { return }
-        if common.datagramsFailed(data.index, code) { continue }
-        epoll_ctl(epoll, EPOLL_CTL_DEL, state.pointee.descriptor, nil)
-        state.pointee.isArmed = false
-        return
-      }
-      datagramsThisTurn += 1
-      let kept = min(count, common.options.datagramBytes)
-      common.receivedDatagram(
-        data.index, UnsafePointer(bytes.assumingMemoryBound(to: UInt8.self)), kept, isTruncated: count > kept)
-    }
+    let code: Int32 = common.readDatagrams(data.index)
+    guard !common.datagramsFailed(data.index, code) else { return }
+    epoll_ctl(epoll, EPOLL_CTL_DEL, state.pointee.descriptor, nil)
+    state.pointee.isArmed = false
   }
 
   func retryDatagrams(now: UInt64) {

@@ -18,9 +18,6 @@ struct EpollBackend: ~Copyable {
   /// Where this turn's bytes go, from its beginning each turn, so that small messages share few cache lines.
   private let arena: MemoryRegion
   private var arenaUsed = 0
-  /// Where this turn's datagrams go; made with the first datagram socket.
-  var datagramArena: UnsafeMutablePointer<MemoryRegion>?
-  var datagramsThisTurn = 0
   /// The slots with something to report: first and last plus one, chained by `Slot.next`.
   private var firstReport: UInt32 = 0
   private var lastReport: UInt32 = 0
@@ -56,8 +53,6 @@ struct EpollBackend: ~Copyable {
   deinit {
     Glibc.close(epoll)
     ready.deallocate()
-    datagramArena?.deinitialize(count: 1)
-    datagramArena?.deallocate()
   }
 
   // MARK: A turn
@@ -87,7 +82,7 @@ struct EpollBackend: ~Copyable {
   private mutating func collect(deadline: UInt64) {
     common.events.startTurn()
     arenaUsed = 0
-    datagramsThisTurn = 0
+    common.datagramArena.used = 0
     let isAwaited = report()
     let isFull = common.events.room < common.events.capacity / 2
     if isAwaited && !lastTurnOnlyReported || isFull {
@@ -103,6 +98,7 @@ struct EpollBackend: ~Copyable {
     common.waker.awake()
     retryAccepting()
     handleReady()
+    common.noteBacklog(readyCount == Self.readyCapacity)
   }
 
   private mutating func fetchReady(deadline: UInt64) {

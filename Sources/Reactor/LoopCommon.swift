@@ -118,6 +118,7 @@ struct LoopCommon: ~Copyable {
   /// The limit of `Loop.throttle`; 0 for none.
   var throttledBytes: Int = 0
   var datagrams = DatagramTable()
+  var datagramArena: DatagramArena = DatagramArena()
   private let anchor = Anchor()
 
   init(_ options: LoopOptions, _ waker: Waker) throws(ReactorError) {

@@ -10,6 +10,7 @@ extension UringBackend {
   /// See `Loop.add`.
   mutating func add(datagrams descriptor: Int32, _ family: Int32, tag: UInt16) throws(ReactorError) -> DatagramSocketID
   {
+    try common.reserveDatagramArena()
     let index = common.datagrams.freeIndex
     if datagrams[index] == nil { datagrams[index] = try makeBuffers(index) }
     common.datagrams.insert(index, descriptor, family, tag: tag)

@@ -22,7 +22,9 @@ extension UringBackend {
       return $0.pointee.quietCount != 0 || $0.pointee.hasEvents || $0.pointee.common.nextRetry != .max
         || !$0.pointee.backlog.isEmpty
     }
+    let isFull: Bool = kvd_cq_ready(ring) >= Self.plenty
     translate()
+    common.noteBacklog(isFull && (kvd_has_pending_work(ring) || kvd_cq_ready(ring) > 0))
   }
 
   /// See `Loop.hasEvents`.
@@ -33,7 +35,10 @@ extension UringBackend {
   private mutating func willWait() -> UInt64 {
     if !backlog.isEmpty { advanceBacklog() }
     if firstToReceive != 0 { startReceiving() }
-    if common.events.isTaken { common.events.startTurn() }
+    if common.events.isTaken {
+      common.events.startTurn()
+      common.datagramArena.used = 0
+    }
     return backlog.isEmpty ? common.nextRetry : 0
   }
 

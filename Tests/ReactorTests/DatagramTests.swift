@@ -28,6 +28,31 @@ import Testing
     #expect(post.statistics.sent == 4000 && post.statistics.received == 4000)
   }
 
+  @Test("do not wait long behind a backlog of connections", arguments: backends)
+  func backlog(_ backend: Backend) throws {
+    let server = try Server(backend)
+    let socket = try DatagramSocket.bind(to: try SocketAddress.parse("127.0.0.1:0"), DatagramSocket.Options())
+    let (address, descriptor) = (socket.address, socket.descriptor)
+    let id = try server.loop.add(socket, tag: 1)
+    let clients = try (1...200).map { count in
+      let client = try Client(server.address)
+      try server.turn("accepted") { server.count(.accepted) == count }
+      return client
+    }
+    server.turn(deadline: 0)
+    for client in clients { client.write("x") }
+    try clients.last!.awaitDelivery()
+    server.loop.sendDatagram(id, to: address, [UInt8(1)], 1)
+    while waiting(descriptor) == 0 { sched_yield() }
+    server.turn(deadline: 0)
+    let overdue = Clock.monotonic() + 10_000_000
+    while Clock.monotonic() < overdue { sched_yield() }
+    server.turn(deadline: 0)
+    #expect(server.count(.datagram) == 1)
+    try server.turn("all are read") { server.received.count == 200 }
+    #expect(server.count(.datagram) == 1)
+  }
+
   @Test("come in bounded portions, all of them and in order", arguments: backends)
   func portions(_ backend: Backend) throws {
     let post = try Post(backend) { options in
