@@ -74,6 +74,19 @@ import Testing
     }
   }
 
+  @Test("many responses of medium size take turns, and a small one passes them")
+  func mediumResponses() {
+    _ = node.ask("PUT", "/medium", body: String(repeating: "x", count: 20_000))
+    let (crowd, client) = ((0..<300).map { _ in node.connect() }, node.connect())
+    for each in crowd { each.send(request("GET", "/medium")) }
+    client.send(request("GET", "/missing"))
+    node.turn(0)
+    #expect(client.takeAnswers().count == 1)
+    let first = crowd.flatMap { $0.takeAnswers() }.count
+    node.settle()
+    #expect(first < 110 && first + crowd.flatMap { $0.takeAnswers() }.count == 300)
+  }
+
   @Test("a pipeline does not wait behind many reports")
   func pipelineBesideReports() {
     _ = askForReports(100)

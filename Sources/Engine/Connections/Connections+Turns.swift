@@ -4,8 +4,11 @@ import Basics
 extension Connections {
   /// Input of this size is a few requests, which cost less to execute than to keep.
   static var smallInput: Int { 512 }
-  /// A client's send of this size waits for its turn.
+  /// A client's send up to the first size never waits for its turn, and one of the second size always does.
+  static var smallSend: Int { 4 << 10 }
   static var largeSend: Int { 128 << 10 }
+  /// The bytes that take as long to copy as the rest of a send.
+  private static var sendOverhead: Int { 8 << 10 }
   /// Bytes of large values that the kernel copies for clients in one turn, in each direction.
   static var copyBudget: Int { 1 << 20 }
 
@@ -39,10 +42,15 @@ extension Connections {
     return true
   }
 
-  /// Queues a client with much output for `startLargeSends`. It stays dirty meanwhile, and so is queued only once.
+  /// Queues a client for `startLargeSends` if it has much output, or if others have used up this turn's `budget`. It
+  /// stays dirty meanwhile, and so is queued only once.
   @inline(never)
-  mutating func queueSend(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
+  mutating func queueSend(_ connection: UnsafeMutablePointer<Connection>, _ budget: inout Int) -> Bool {
     guard connection.pointee.peer?.pointee.isOfNode != true else { return false }
+    if connection.pointee.output.unsent < Self.largeSend, budget > 0 {
+      budget -= connection.pointee.output.unsent + Self.sendOverhead
+      return false
+    }
     (connection.pointee.isDirty, hasTurnsDue) = (true, true)
     largeSends.append(connection.pointee.id)
     return true
@@ -74,7 +82,7 @@ extension Connections {
       connection.pointee.isDirty = false
       let before: Int = connection.pointee.output.unsent
       flush(connection, &shard)
-      left -= before - connection.pointee.output.unsent
+      if case let sent = before - connection.pointee.output.unsent, sent > 0 { left -= sent + Self.sendOverhead }
     }
     hasTurnsDue = parked.isDue(bursts) || !largeSends.isEmpty || !closing.isEmpty
   }

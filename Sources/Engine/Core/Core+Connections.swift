@@ -190,12 +190,15 @@ extension Core {
   mutating func flushDirty() {
     assert(!replies.isOpen, "a REPLY isn't sealed")
     var position = 0
+    var copyBudget: Int = Connections.copyBudget
     while position < connections.dirty.count {
       let connection = connections.slots + Int(connections.dirty[position])
       position += 1
       connection.pointee.isDirty = false
       guard connection.pointee.state == .open else { continue }
-      if connection.pointee.output.unsent >= Connections.largeSend, connections.queueSend(connection) { continue }
+      if connection.pointee.output.unsent > Connections.smallSend, connections.queueSend(connection, &copyBudget) {
+        continue
+      }
       if connection.pointee.output.isEmpty { finishIfLast(connection) } else { connections.flush(connection, &shard) }
     }
     // `removeAll` takes 60 instructions, and a light load has one connection per turn.
