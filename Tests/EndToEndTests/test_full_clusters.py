@@ -1,7 +1,7 @@
 """Full clusters, most of them with more nodes than copies."""
 
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from itertools import count, islice
 
 import pytest
@@ -114,14 +114,20 @@ def write_twice_over_http(node, key, value):
 
 
 def write_twice_over_frames(node, key, value):
+    def post(body):
+        if len(body) < 250_000:
+            return client.post(frames.operation(frames.PUT, key.encode(), body))
+        return client.post_long(key.encode(), body)
+
     with node.frames() as client:
-        numbers = client.post_long(key.encode(), value), client.post(frames.operation(frames.PUT, key.encode(), b"v"))
+        numbers = post(value), post(b"v")
         return [client.results(number, 1)[0].status for number in numbers]
 
 
 @pytest.mark.parametrize("write_twice, size, cores", [
     (write_twice_over_http, 1 << 20, 1), (write_twice_over_http, 3 << 20, 1), (write_twice_over_http, 1 << 20, 2),
-    (write_twice_over_frames, 1 << 20, 1)])
+    (write_twice_over_frames, 1 << 20, 1), (write_twice_over_frames, 1 << 20, 2),
+    (write_twice_over_frames, 240_000, 1)])
 def test_a_burst_into_a_small_cache_waits_and_keeps_its_order(cluster, write_twice, size, cores):
     nodes, value = start_small(cluster, "--evict", "lru", "--cores", str(cores), "--shards", "1"), bytes(size)
 
@@ -131,7 +137,23 @@ def test_a_burst_into_a_small_cache_waits_and_keeps_its_order(cluster, write_twi
         return put_all(nodes[number % HOSTS], [f"/kept{number}?timeout=25s"], value)
 
     with ThreadPoolExecutor(150) as pool:
-        seen = list(pool.map(write, range((450 << 20) // size)))
+        seen = list(pool.map(write, range(min(900, (300 << 20) // size))))
     assert {tuple(each) for each in seen[::2]} == {(201,)}
     # The large value may have been evicted when the small one is stored.
     assert {tuple(each) for each in seen[1::2]} <= {(201, 200), (201, 201)}
+
+
+def test_chunked_uploads_wait_for_eviction(cluster):
+    nodes, chunks = start_small(cluster, "--evict", "lru"), b"10000\r\n%b\r\n" % bytes(65536) * 40 + b"0\r\n\r\n"
+    head = "PUT /large%d?timeout=25s HTTP/1.1\r\nHost: kvd\r\nTransfer-Encoding: chunked\r\n\r\n"
+    assert set(statuses(nodes[0], ((head % number).encode() + chunks for number in range(40)), depth=1)) == {201}
+    assert nodes[0].call("GET", "/large39?read=linearizable").body == bytes(40 * 65536)
+
+
+def test_unfinished_uploads_do_not_delay_smaller_ones(cluster):
+    nodes = cluster.start(cluster.network.hosts[:3], "--evict", "lru", "--cores", "1", memory="128MiB")
+    cluster.until_in_step(nodes)
+    with ExitStack() as stack:
+        for number in range(40):
+            stack.enter_context(nodes[0].connect()).send(request("PUT", f"/slow{number}", bytes(1 << 20))[:10_000])
+        assert set(put_all(nodes[0], [f"/{number}?timeout=4s" for number in range(20)], bytes(100_000))) == {201}

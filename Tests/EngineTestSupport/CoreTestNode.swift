@@ -423,7 +423,6 @@ final class TestNode {
       #expect(cores[core].tasks.requestCount == 0)
       let holdsNoBuffers = cores[core].holdsNoBuffers
       #expect(holdsNoBuffers)
-      #expect(cores[core].links.valueBytes == 0 && cores[core].links.copiedValueBytes == 0)
       #expect(cores[core].responses.logged.count == 0)
       #expect(cores[core].hasMail == false)
       #expect(cores[core].operations.postponed.count == 0)

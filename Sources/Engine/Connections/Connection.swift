@@ -248,6 +248,8 @@ struct BodyState: ~Copyable {
   var isComplete = false
   /// Monotonic nanoseconds when the head came.
   var started: UInt64
+  /// The `timeout` of a put in milliseconds; 0 if it has none.
+  var timeout: UInt32 = 0
 }
 
 /// How many bytes a body may have.

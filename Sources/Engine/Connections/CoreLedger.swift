@@ -59,6 +59,9 @@ package struct CoreLedger {
     if let shared { shared.update(body) } else { body(&local) }
   }
 
+  /// Whether so many values wait for their owners that further ones have to reserve memory.
+  var isCongested: Bool { limits.unstored < 0 }
+
   func hasWaiters(for pool: BufferPool) -> Bool { !waiting[pool.rawValue].isEmpty }
 
   func inspect<Value>(_ read: (MemoryLedger) -> Value) -> Value {

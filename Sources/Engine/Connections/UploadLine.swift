@@ -2,23 +2,39 @@ import Basics
 
 /// The clients whose large values wait, unread and in order, while memory is freed for the first of them.
 struct UploadLine {
+  /// Times are monotonic nanoseconds.
   fileprivate struct Upload {
     let connection: ConnectionID
     let pages: Int
+    /// Whether it has memory already and only needs more, so that it must not wait for other uploads.
+    let isChunked: Bool
     /// Bytes that it has reserved in the `bodies` pool.
     let granted: Int
-    /// When it stops waiting, and is stored or refused at once (monotonic nanoseconds).
+    let since: UInt64
+    /// When the client's own `timeout` ends.
     let expiry: UInt64
   }
 
   fileprivate var waiting: ArraySlice<Upload> = []
-  /// The connection that has just left the line.
-  fileprivate var admitted: ConnectionID?
+  /// The connection whose wait has just ended, and whether that was by its timeout.
+  fileprivate var resumed: (connection: ConnectionID, isLate: Bool)?
+  /// When an upload last got its memory, and a time before which none expires.
+  fileprivate var progressedAt: UInt64 = 0
+  fileprivate var nextExpiry: UInt64 = .max
   /// When the next step is due (monotonic nanoseconds).
   fileprivate(set) var deadline: UInt64 = .max
 
   /// Nanoseconds between the steps of a store that waits for other nodes or cores.
   fileprivate static var retryInterval: UInt64 { 1_000_000 }
+
+  /// Has a connection's next value refused, after it has waited elsewhere for too long.
+  mutating func refuseNext(of connection: ConnectionID) { resumed = (connection, true) }
+
+  /// When an upload stops waiting, and is stored or refused at once: the line has stood still, or is too long.
+  fileprivate func endOfPatience(for upload: Upload, _ limits: Limits) -> UInt64 {
+    let standstill: UInt64 = max(upload.since, progressedAt) + UInt64(limits.writeTimeout) * 1_000_000
+    return min(standstill, upload.since + UInt64(max(limits.writeTimeout, limits.bodyTimeout / 2)) * 1_000_000)
+  }
 }
 
 extension Shard {
@@ -27,52 +43,89 @@ extension Shard {
 }
 
 extension Connections {
+  /// Whether a further upload of so many pages would add to a burst that a cache has yet to store.
+  private func isCongested(pages: Int, _ shard: borrowing Shard) -> Bool {
+    shard.store.isEvicting && !shard.partitions.isEmpty && (memory.isCongested || shard.store.isCrowded(by: pages))
+  }
+
+  /// Whether a client's value is received on the heap, where it waits for the `bodies` pool, although it might fit.
+  func mustCollect(_ bytes: Int, _ shard: borrowing Shard) -> Bool {
+    shard.isReplicated && bytes <= shard.limits.editedValue && isCongested(pages: PageAllocator.pages(bytes), shard)
+  }
+
+  /// Throws if the connection's wait has just ended with its timeout.
+  mutating func checkExpiry(of connection: UnsafeMutablePointer<Connection>) throws(Problem) {
+    guard let resumed = uploads.resumed, resumed.isLate, resumed.connection == connection.pointee.id else { return }
+    uploads.resumed = nil
+    throw .overloaded
+  }
+
   /// Blocks a client whose value of so many bytes has to wait for memory. Returns whether it did.
-  mutating func mustWait(_ connection: UnsafeMutablePointer<Connection>, toStore bytes: Int, _ shard: inout Shard)
-    -> Bool
-  {
-    // In a cluster, a shorter value waits as an operation.
-    guard uploads.admitted.take() != connection.pointee.id, !shard.isShuttingDown,
-      !shard.isReplicated || shard.partitions.isEmpty || bytes > shard.limits.editedValue,
-      connection.pointee.peer?.pointee.isOfNode != true,
-      let pages: Int = shard.store.pagesToGather(forValue: bytes)
-    else { return false }
-    let expiry: UInt64 = shard.monotonic + UInt64(shard.limits.writeTimeout) * 1_000_000
+  ///
+  /// - Parameter timeout: the request's, in milliseconds; 0 if it has none.
+  mutating func mustWait(
+    _ connection: UnsafeMutablePointer<Connection>, toStore bytes: Int, isChunked: Bool = false, timeout: UInt32,
+    _ shard: inout Shard
+  ) throws(Problem) -> Bool {
+    try checkExpiry(of: connection)
     let id: ConnectionID = connection.pointee.id
-    let granted: Int = memory.takeGrant(in: .bodies, for: .connection(id))
-    uploads.waiting.append(UploadLine.Upload(connection: id, pages: pages, granted: granted, expiry: expiry))
-    (connection.pointee.isBlocked, connection.pointee.isQueued, uploads.deadline) = (true, true, 0)
+    // In a cluster, a shorter value waits as an operation.
+    guard uploads.resumed.take()?.connection != id, !shard.isShuttingDown,
+      !shard.isReplicated || shard.partitions.isEmpty || isChunked || bytes > shard.limits.editedValue,
+      connection.pointee.peer?.pointee.isOfNode != true, let pages: Int = shard.store.pagesToGather(forValue: bytes),
+      !isChunked && isCongested(pages: pages, shard) || !shard.store.hasGathered(pages, time: shard.wall)
+    else { return false }
+    let expiry: UInt64 = timeout == 0 ? .max : shard.monotonic + UInt64(timeout) * 1_000_000
+    uploads.waiting.append(
+      UploadLine.Upload(
+        connection: id, pages: pages, isChunked: isChunked,
+        granted: memory.takeGrant(in: .bodies, for: .connection(id)), since: shard.monotonic, expiry: expiry))
+    (uploads.deadline, uploads.nextExpiry) = (0, min(uploads.nextExpiry, expiry))
+    (connection.pointee.isBlocked, connection.pointee.isQueued) = (true, true)
     return true
   }
 
-  /// Takes one step for the first upload. Returns true if that has unblocked its connection, which must then be parsed
+  /// Takes one step for the first upload. Returns true if that has unblocked a connection, which must then be parsed
   /// before any other write.
   mutating func advanceUploads(_ shard: inout Shard) -> Bool {
     guard shard.monotonic >= uploads.deadline, let upload: UploadLine.Upload = uploads.waiting.first else {
       return false
     }
-    let connection: UnsafeMutablePointer<Connection>? = find(upload.connection).flatMap {
-      $0.pointee.state == .open ? $0 : nil
+    if shard.monotonic >= uploads.nextExpiry {
+      let now: UInt64 = shard.monotonic
+      if let index: Int = uploads.waiting.firstIndex(where: { $0.expiry <= now }) {
+        return resumeUpload(at: index, isLate: true, &shard)
+      }
+      uploads.nextExpiry = uploads.waiting.reduce(.max) { min($0, $1.expiry) }
     }
-    if connection != nil, shard.monotonic < upload.expiry, !shard.isShuttingDown {
+    if find(upload.connection)?.pointee.state == .open, !shard.isShuttingDown,
+      shard.monotonic < uploads.endOfPatience(for: upload, shard.limits)
+    {
       guard shard.turn.budget.allowsStep(isFirst: true) else { return false }
-      switch shard.store.gather(upload.pages, time: shard.wall) {
+      let isHeldBack: Bool = !upload.isChunked && isCongested(pages: upload.pages, shard)
+      switch isHeldBack ? .waiting : shard.store.gather(upload.pages, time: shard.wall) {
       case .advancing:
         shard.turn.budget.exhaust()
         return false
-      case .stalled where shard.isReplicated, .waiting:
+      case .waiting:
         uploads.deadline = shard.monotonic + UploadLine.retryInterval
         return false
-      case .stalled, .complete: break
+      case .complete: uploads.progressedAt = shard.monotonic
+      case .impossible: break
       }
     }
-    shard.store.gatheredPages = 0
-    uploads.waiting.removeFirst()
+    return resumeUpload(at: uploads.waiting.startIndex, isLate: false, &shard)
+  }
+
+  private mutating func resumeUpload(at index: Int, isLate: Bool, _ shard: inout Shard) -> Bool {
+    let isFirst: Bool = index == uploads.waiting.startIndex
+    let upload: UploadLine.Upload = isFirst ? uploads.waiting.removeFirst() : uploads.waiting.remove(at: index)
+    if isFirst { shard.store.gatheredPages = 0 }
     uploads.deadline = uploads.waiting.isEmpty ? .max : 0
     if uploads.waiting.isEmpty { uploads.waiting = [] }
     if upload.granted > 0 { memory.restoreGrant(upload.granted, in: .bodies, for: .connection(upload.connection)) }
-    guard let connection else { return false }
-    uploads.admitted = upload.connection
+    guard let connection = find(upload.connection), connection.pointee.state == .open else { return false }
+    uploads.resumed = (upload.connection, isLate)
     dequeue(connection)
     return true
   }

@@ -10,6 +10,7 @@ extension Core {
   /// Whether all reservations and all bytes in transit have been returned.
   package var holdsNoBuffers: Bool {
     connections.memory.buffers.bytes == 0 && connections.inputBytes == 0 && connections.memory.inspect(\.isEmpty)
+      && links.valueBytes == 0 && links.copiedValueBytes == 0
   }
   /// The number of keys on this core.
   package var keyCount: Int { shard.store.count }

@@ -29,7 +29,7 @@ extension Core {
     if shard.store.isReturningMemory || shard.store.hasSurplus(beyond: limit) { discardSurplus(beyond: limit) }
     shard.store.updateQuota()
     connections.queuedBytes = operations.transitBytes &+ links.copiedValueBytes
-    connections.unstoredBytes = shard.pacesUploads ? operations.queue.congestedBytes &+ links.valueBytes : 0
+    connections.unstoredBytes = shard.pacesUploads ? operations.queue.congestedBytes &+ links.congestedBytes(shard) : 0
     operations.queue.backlog.updateCapacity(connections)
     if connections.isReportDue(shard.store) { reportMemory() }
     if shard.store.hasExcess, !shard.turn.pausesMaintenance { shard.discardExcess() }

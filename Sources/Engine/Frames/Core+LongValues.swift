@@ -18,14 +18,21 @@ extension Core {
       return true
     }
     var (staged, collected, problem): (StagedValue?, UnsafeMutableRawBufferPointer?, Problem?)
-    do {
+    do throws(Problem) {
       let operation = frames.operations  // the batch is empty, so its first slot is free to try the operation out
       try keyspace.decodeKey(view, view.record, valueCount: 0, keepsKey: frame.isForwarded, into: operation, shard)
       try connections.access.check(
         operation.pointee.kind, view.record.map, connection, peer, key: view.record.key, body: nil)
       if view.operation == .put {
-        guard !connections.mustWait(connection, forValue: count, &shard) else { return false }
-        staged = try stage(view, operation, count)
+        let timeout: UInt32 = view.concern?.timeout ?? 0
+        let isStored: Bool = !shard.partitions.isEmpty
+        if !isStored, try connections.mustWait(connection, forValue: count, timeout: timeout, &shard) { return false }
+        if try connections.mustWait(connection, toStore: count, timeout: timeout, &shard) { return false }
+        guard view.idempotencyKey.count <= limits.idempotencyKey else { throw Problem.idempotencyKeyTooLong }
+        if peer.pointee.isOfNode || !connections.mustCollect(count, shard) { staged = try stage(operation, count) }
+        if staged == nil, try connections.mustWait(connection, forValue: count, timeout: timeout, &shard) {
+          return false
+        }
       }
       if staged == nil {
         let extra = view.operation == .restoreLog ? LogPiece.maximumExtra : 0
@@ -46,10 +53,7 @@ extension Core {
     return true
   }
 
-  private mutating func stage(
-    _ view: OperationView, _ operation: UnsafePointer<Operation>, _ count: Int
-  ) throws(Problem) -> StagedValue? {
-    guard view.idempotencyKey.count <= limits.idempotencyKey else { throw .idempotencyKeyTooLong }
+  private mutating func stage(_ operation: UnsafePointer<Operation>, _ count: Int) throws(Problem) -> StagedValue? {
     do {
       return try shard.store.stage(
         operation.pointee.key, valueCapacity: count, contentType: operation.pointee.contentType, time: wall)

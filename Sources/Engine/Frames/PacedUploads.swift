@@ -3,8 +3,9 @@ import Wire
 
 // A replicated cache stores large values only as fast as it evicts, so it passes the delay back to the clients:
 //
-// 1. Every upload reserves memory in the `bodies` pool, and stays unread until it gets that.
-// 2. A complete value counts against that pool until its owner has executed it; see `MemoryUsage.unstored`.
+// 1. A complete value counts against the pools of bodies and frames until its owner has executed it; see
+//    `MemoryUsage.unstored`.
+// 2. While many do, further uploads stay unread until they get memory in a pool, or their turn in the `UploadLine`.
 // 3. An owner without memory for a value refuses it, and the node that still has the value sends it again. Later
 //    operations on its key wait behind it.
 extension LinkTable {
@@ -12,7 +13,20 @@ extension LinkTable {
   /// then may it delay the uploads for other partitions.
   func reachesOwner(of partition: PartitionID, _ shard: borrowing Shard) -> Bool {
     let owner: Int16 = shard.cluster.routes.table[Int(partition.rawValue)].owner
-    return shard.cluster.hasLease && (owner == Routes.own || owner >= 0 && all[Int(owner)].pointee.state == .up)
+    return shard.cluster.hasLease && (owner == Routes.own || owner >= 0 && isResponsive(Int(owner), shard))
+  }
+
+  /// About the bytes of the long values that responsive nodes have yet to answer.
+  @inline(never)
+  func congestedBytes(_ shard: borrowing Shard) -> Int {
+    var bytes: Int = 0
+    for index in all.indices where valueBytes > 0 && isResponsive(index, shard) { bytes += all[index].pointee.bytes }
+    return min(bytes, valueBytes)
+  }
+
+  private func isResponsive(_ index: Int, _ shard: borrowing Shard) -> Bool {
+    all[index].pointee.state == .up
+      && shard.monotonicMilliseconds < all[index].pointee.heard + UInt64(shard.limits.linkGrace)
   }
 }
 

@@ -18,8 +18,8 @@ extension Connections {
           connection, request: (head, bytes), for: memory.estimate(ofBatch: length, shard.limits), in: .batches,
           isBrief: length <= Limits.smallBody, &shard)
     }
-    // A shard receives values straight into its store, but those of a cache would displace its contents.
-    let isStored: Bool = head.pointee.method == .put && !shard.partitions.isEmpty && !shard.pacesUploads
+    // A shard receives values straight into its store.
+    let isStored: Bool = head.pointee.method == .put && !shard.partitions.isEmpty
     return length > Limits.largeValue && !isStored
       && mustWait(connection, request: (head, bytes), for: min(length, memory.largestBodyClaim), in: .bodies, &shard)
   }
@@ -40,7 +40,7 @@ extension Connections {
   ) -> Bool {
     let isChunked: Bool = body.pointee.head.chunked
     let length: Int = isChunked ? body.pointee.received + count : body.pointee.head.contentLength
-    let isStored: Bool = body.pointee.staged != nil && !shard.partitions.isEmpty && !shard.pacesUploads
+    let isStored: Bool = body.pointee.staged != nil && !shard.partitions.isEmpty
     if length > Limits.largeValue, body.pointee.reservation.granted == 0, !isStored {
       let bytes: Int = min(isChunked ? min(body.pointee.limit.bytes, 1 << 20) : length, memory.largestBodyClaim)
       if mustWait(connection, request: request, for: bytes, in: .bodies, &shard) { return true }

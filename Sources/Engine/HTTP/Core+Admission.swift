@@ -38,7 +38,10 @@ extension Core {
         shard.turn.scratch.reset()
       case .connection(let id):
         guard let connection = connections.find(id), connection.pointee.state == .open else { continue }
-        if isLate, !connection.pointee.isLast {
+        if isLate, pool == .bodies, connection.pointee.peer != nil {
+          // The connection's other requests go on.
+          connections.uploads.refuseNext(of: id)
+        } else if isLate, !connection.pointee.isLast {
           fail(connection, .overloaded, route: pool == .batches ? .batch : .other)
         }
         connections.dequeue(connection)

@@ -29,6 +29,7 @@ extension Core {
       to: BodyState(
         head: head.pointee, headBytes: headBytes, staged: plan.staged, limit: plan.limit,
         remaining: head.pointee.chunked ? 0 : head.pointee.contentLength, started: monotonic))
+    body.pointee.timeout = plan.timeout
     connections.memory.takeGrant(in: .bodies, for: .connection(connection.pointee.id), into: &body.pointee.reservation)
     connection.pointee.body = body
     connections.enter(connection, .body, &shard)
@@ -44,6 +45,11 @@ extension Core {
     if count > 0, connections.mustWait(connection, body, count, endpointTable, &shard) { return 0 }
     let used: Int
     do {
+      if body.pointee.head.chunked, let capacity: Int = shard.store.capacity(of: body.pointee.staged, adding: count),
+        try connections.mustWait(connection, toStore: capacity, isChunked: true, timeout: body.pointee.timeout, &shard)
+      {
+        return 0
+      }
       used =
         body.pointee.head.chunked
         ? try receiveChunks(body, bytes, count) : try receivePlain(body, bytes, count)
@@ -98,7 +104,7 @@ extension Core {
     if body.pointee.staged != nil {
       do {
         while body.pointee.staged!.capacity - body.pointee.staged!.filled < count {
-          try shard.store.grow(&body.pointee.staged!, time: wall)
+          try shard.store.grow(&body.pointee.staged!, by: count, time: wall)
         }
       } catch {
         throw shard.store.refusal(error, staging: body.pointee.received)
@@ -168,6 +174,7 @@ extension Core {
   private struct BodyPlan {
     var staged: StagedValue?
     var limit: BodyLimit
+    var timeout: UInt32 = 0
   }
 
   /// How many bytes the body of an operation on a key may have.
@@ -205,14 +212,19 @@ extension Core {
       else {
         return BodyPlan(staged: nil, limit: limit)
       }
-      guard !connections.mustWait(connection, toStore: head.pointee.contentLength, &shard) else { return nil }
+      let isChunked: Bool = head.pointee.chunked
+      let capacity: Int = isChunked ? limits.stagedBody : head.pointee.contentLength
+      let timeout: UInt32 = operation.pointee.hasOptions ? operation.pointee.options.timeout : 0
+      if try connections.mustWait(connection, toStore: capacity, isChunked: isChunked, timeout: timeout, &shard) {
+        return nil
+      }
+      if !isChunked, connections.mustCollect(capacity, shard) { return BodyPlan(staged: nil, limit: limit) }
       do {
         let staged = try shard.store.stage(
-          operation.pointee.key, valueCapacity: head.pointee.chunked ? limits.stagedBody : head.pointee.contentLength,
-          contentType: operation.pointee.contentType, time: wall)
-        return BodyPlan(staged: staged, limit: limit)
+          operation.pointee.key, valueCapacity: capacity, contentType: operation.pointee.contentType, time: wall)
+        return BodyPlan(staged: staged, limit: limit, timeout: timeout)
       } catch {
-        try shard.checkWait(after: error, staging: head.pointee.chunked ? nil : head.pointee.contentLength)
+        try shard.checkWait(after: error, staging: isChunked ? nil : capacity)
         return BodyPlan(staged: nil, limit: limit)
       }
     case _ where !head.pointee.unserved.isNone: throw Problem(head.pointee.unserved)

@@ -23,9 +23,11 @@ extension Core {
     if let staged = operation.pointee.staged {
       return operations.queue.valueBytes + staged.value.count <= connections.memory.capacity
     }
+    let size: Int = operation.pointee.body.count + operation.pointee.key.keyCount
+    // Large values do not shut out small operations.
+    let held: Int = size <= Limits.smallBody ? operations.queue.smallBytes : operations.queue.bytes
     let (bytes, percent): (Int, Int) = shard.holdingLimit(for: operation)
-    return operations.queue.bytes + operation.pointee.body.count + operation.pointee.key.keyCount <= bytes
-      && (operations.queue.bytes < CoreLedger.granularity || connections.isBelow(percent: percent))
+    return held + size <= bytes && (held < CoreLedger.granularity || connections.isBelow(percent: percent))
   }
 
   /// Keeps an operation that `mayHold`, until it can be executed or its time is over.
@@ -39,7 +41,6 @@ extension Core {
       token: token, partition: operation.pointee.key.partition, isRelayed: operation.pointee.isRelayed,
       bytes: RequestForm(operation).copy())
     if let staged = operation.pointee.staged { waiter.value = .staged(staged) }
-    waiter.isCongested = links.reachesOwner(of: waiter.partition, shard)
     operations.enqueue(waiter, shard)
   }
 
@@ -69,7 +70,6 @@ extension Core {
     frame.pointee.block = nil
     shard.metrics.count(.held)
     operations.postponed.change(attempt.token, .owner, OperationResult(attempt.cause))
-    waiter.isCongested = links.reachesOwner(of: waiter.partition, shard)
     operations.enqueue(waiter, shard)
     return true
   }

@@ -81,9 +81,11 @@ package struct MemoryLedger: Sendable {
     return MemoryPressure.criticalBytes(memory: plan.memory) - margin - usedBytes - unfilled
   }
 
-  /// The limits of a core that uses so much, for the accounts that are divided among the cores.
+  /// The limits of a core that uses so much, for the accounts that are divided among the cores. Its `unstored` is
+  /// how much more the node may have before uploads are paced.
   func limits(forCoreUsing own: MemoryUsage) -> MemoryUsage {
     var limits: MemoryUsage = MemoryUsage()
+    limits.unstored = plan.pool / 2 - usage.unstored
     let cores: Int = plan.layout.cores
     for account in MemoryAccount.allCases {
       guard let maximum: Int = plan.maximumPerCore(of: account) else { continue }
@@ -98,9 +100,10 @@ package struct MemoryLedger: Sendable {
   func excess(of pool: BufferPool) -> Int {
     let bytes: Int = reserved[pool.rawValue]
     let own: Int = bytes - min(maximumPool, max(BudgetPlan.minimumPool, bytes + available(to: .transit)))
-    guard pool == .bodies else { return own }
+    guard pool == .bodies || pool == .frames else { return own }
+    let paced: Int = max(own, bytes + usage.unstored - maximumPool)
     // A body may cause a response that cannot wait, as a worker's reply does.
-    return max(own, usage[.transit] - transitLimit, bytes + usage.unstored - maximumPool)
+    return pool == .bodies ? max(paced, usage[.transit] - transitLimit) : paced
   }
 
   /// What each pool may take of `--memory` while the data is far from needing it.

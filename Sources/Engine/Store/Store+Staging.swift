@@ -101,13 +101,24 @@ extension Store {
     return page
   }
 
-  /// Gives a value of unknown length more room, by at least one byte: four times as much by copying up to 1 MiB, beyond
-  /// that at once what the largest value takes; committing gives the rest back. On `.full` the staged value stays as it
-  /// was.
-  package mutating func grow(_ staged: inout StagedValue, time: UInt64) throws(StoreError) {
+  /// The capacity to which a value of unknown length grows for so many more bytes; nil if it has enough.
+  ///
+  /// It quadruples up to 1 MiB. Then it takes the largest size at once if that is free, which saves copies, and
+  /// otherwise doubles. Committing gives the rest back.
+  func capacity(of staged: StagedValue?, adding bytes: Int) -> Int? {
+    guard let staged, case let needed = staged.filled + bytes, needed > staged.capacity else { return nil }
+    var wanted: Int = max(needed, staged.capacity * (staged.capacity < 1 << 20 ? 4 : 2))
+    if staged.capacity > 1 << 20, !isEvicting, fits(PageAllocator.pages(maximumValue)) { wanted = maximumValue }
+    let largest: Int = largestEvictingValue << PageAllocator.pageShift - 8192
+    if isReplicated, isEvicting, needed <= largest { wanted = min(wanted, largest) }
+    return max(min(wanted, maximumValue), staged.capacity + 1)
+  }
+
+  /// Gives a value of unknown length more room, by at least one byte. On `.full` the staged value stays as it was.
+  package mutating func grow(_ staged: inout StagedValue, by bytes: Int = 0, time: UInt64) throws(StoreError) {
     guard staged.capacity < maximumValue else { throw .tooLarge }
-    let wanted = staged.capacity <= 1 << 20 ? min(4 * staged.capacity, maximumValue) : maximumValue
-    let count = PageAllocator.pages(staged.valueStart + max(wanted, staged.capacity + 1))
+    let wanted: Int = capacity(of: staged, adding: max(bytes, staged.capacity - staged.filled + 1))!
+    let count = PageAllocator.pages(staged.valueStart + wanted)
     let start = address(page: try takeExtent(count, for: .write, time: time))
     start.copyMemory(from: staged.base, byteCount: staged.valueStart + staged.filled)
     giveBack(staged)

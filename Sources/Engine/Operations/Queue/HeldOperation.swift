@@ -14,8 +14,8 @@ struct HeldOperation {
   var wait = Wait.owner
   /// See `PostponedOperation.serial`.
   var serial: UInt64 = 0
-  /// Whether it waits although its owner is reachable.
-  var isCongested: Bool = false
+  /// Whether it waits because of load. False once an attempt has found its owner unreachable.
+  var isCongested: Bool = true
 
   /// What it waits for.
   enum Wait {

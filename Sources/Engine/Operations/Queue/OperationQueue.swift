@@ -20,6 +20,8 @@ struct OperationQueue: ~Copyable {
   /// The operations in `partitions`, and their bytes.
   private(set) var count: Int = 0
   private(set) var bytes: Int = 0
+  /// The part of `bytes` that small operations take.
+  private(set) var smallBytes: Int = 0
   /// The bytes of their long values, which are kept outside the operations.
   private(set) var valueBytes: Int = 0
   /// The bytes of both kinds, of the operations that are `isCongested`.
@@ -61,6 +63,7 @@ struct OperationQueue: ~Copyable {
     partitions[Int(operation.partition.rawValue)].append(operation)
     occupied.insert(Int(operation.partition.rawValue))
     (count, bytes, valueBytes) = (count + 1, bytes + operation.bytes.count, valueBytes + operation.valueCount)
+    if operation.bytes.count <= Limits.largeValue { smallBytes += operation.bytes.count }
     if operation.isCongested { congestedBytes += operation.bytes.count + operation.valueCount }
     nextTry = min(nextTry, shard.monotonic + (shard.cluster.hasLease ? Self.interval : Self.leaselessInterval))
   }
@@ -74,7 +77,7 @@ struct OperationQueue: ~Copyable {
     guard now >= nextTry else { return [] }
     var queues: [[HeldOperation]] = []
     while let index: Int = occupied.popFirst() { queues.append(partitions[index].removeAll()) }
-    (count, bytes, valueBytes, congestedBytes, nextTry) = (0, 0, 0, 0, .max)
+    (count, bytes, smallBytes, valueBytes, congestedBytes, nextTry) = (0, 0, 0, 0, 0, .max)
     // The partition that has waited longest goes first, in case memory suffices only for some.
     return Array(queues.sorted { $0[0].serial < $1[0].serial }.joined())
   }

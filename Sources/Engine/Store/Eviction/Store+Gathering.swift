@@ -5,10 +5,10 @@ import Wire
 extension Store {
   enum Gathering {
     case complete, advancing
-    /// Earlier uploads have to finish first.
+    /// Other nodes have to commit evictions first, or other cores have to take values.
     case waiting
-    /// Nothing more can be evicted now.
-    case stalled
+    /// Nothing is left to evict.
+    case impossible
   }
 
   /// Pages that one step frees.
@@ -18,33 +18,33 @@ extension Store {
   /// to evict as much while the record is in transit.
   var largestEvictingValue: Int { sharePages / 8 }
 
-  /// The pages for a value of so many bytes, if it has to wait for them and may fit afterwards.
-  mutating func pagesToGather(forValue bytes: Int) -> Int? {
+  /// The pages for a value of so many bytes. Nil if waiting cannot help it.
+  func pagesToGather(forValue bytes: Int) -> Int? {
     // Including the record's head and key.
     let count: Int = PageAllocator.pages(bytes + 4096)
-    if partitionTotal == 0 { return count < quota?.allowance ?? 0 && !fitsQuota(count) ? count : nil }
-    guard isEvicting, PageAllocator.pages(bytes) > 2 * Self.gatheringStep,
-      count < (isReplicated ? largestEvictingValue : max(limitPages, sharePages) - reservePages)
-    else { return nil }
-    return fitsQuota(count) && !isCrowded(by: count) ? nil : count
+    if partitionTotal == 0 { return count < quota?.allowance ?? 0 ? count : nil }
+    let limit: Int = isReplicated ? largestEvictingValue : max(limitPages, sharePages) - reservePages
+    return isEvicting && count < limit ? count : nil
   }
 
-  /// Whether uploads in progress, which cannot be evicted, would take more than half of a cache.
-  private func isCrowded(by count: Int) -> Bool {
-    stagedPages > lentPages && stagedPages - lentPages + count > sharePages / 2
-  }
-
-  private mutating func fitsQuota(_ count: Int) -> Bool {
+  /// Whether so many pages are free, or are few enough to be freed at once.
+  mutating func hasGathered(_ count: Int, time: UInt64) -> Bool {
+    if partitionTotal > 0, count <= 3 * Self.gatheringStep { return !isReplicated || makeRoom(count, time: time) }
     if !fits(count) { extendQuota(by: count, for: .write) }
     return fits(count)
   }
 
+  /// Whether uploads in progress, which cannot be evicted, leave too little for another of so many pages. The smaller
+  /// it is, the more they may take, so that large and slow ones do not delay it.
+  func isCrowded(by count: Int) -> Bool {
+    stagedPages - lentPages > max(sharePages / 8, sharePages / 4 * 3 - 16 * count)
+  }
+
   /// Frees the next few of `count` pages. They count as used until `gatheredPages` is reset.
   mutating func gather(_ count: Int, time: UInt64) -> Gathering {
-    if partitionTotal == 0 { return fitsQuota(count) ? .complete : .waiting }
-    if isCrowded(by: count) { return .waiting }
+    if partitionTotal == 0 { return hasGathered(count, time: time) ? .complete : .waiting }
     if fits(count - gatheredPages) { return .complete }
-    guard makeRoom(Self.gatheringStep, time: time) else { return .stalled }
+    guard makeRoom(Self.gatheringStep, time: time) else { return isReplicated ? .waiting : .impossible }
     gatheredPages += Self.gatheringStep
     return .advancing
   }
