@@ -38,6 +38,9 @@ struct ReplicationPeer {
   var isShort = false
   /// Until when it counts as having no memory for further copies, because it has refused records.
   var fullUntil: UInt64 = 0
+  /// Until when its last report of a shortage makes a cache evict (monotonic nanoseconds). Each eviction that reaches
+  /// it brings a new report, so a member that has died costs little data.
+  var shortUntil: UInt64 = 0
   /// When a majority had a record last by its acknowledgement (monotonic nanoseconds).
   var committedAt: UInt64 = 0
   /// The frame that is being written.

@@ -230,8 +230,9 @@ extension Replicator {
       if shard.store.isShort { shard.noteFull(shard.cluster.node) }
       for case let peer? in state.peers where peer.pointee.isShort { shard.noteFull(peer.pointee.node) }
     } else {
-      // Copies that a full member has refused must complete even if no write asks for room.
-      for case let peer? in state.peers where peer.pointee.isShort && peer.pointee.fullUntil > shard.monotonic {
+      // A full member may own nothing to evict. Its copies and uploads must complete even if no write here needs room.
+      for case let peer? in state.peers
+      where peer.pointee.isShort && max(peer.pointee.fullUntil, peer.pointee.shortUntil) > shard.monotonic {
         shard.store.evictForCopy(time: shard.wall)
       }
     }

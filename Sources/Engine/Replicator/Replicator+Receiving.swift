@@ -108,6 +108,7 @@ extension Replicator {
     let isShort = section.flags & SectionLayout.isShort != 0
     if let peer = state.peers[Int(slot)] {
       peer.pointee.isShort = isShort
+      if isShort { peer.pointee.shortUntil = shard.monotonic + 500_000_000 }
       if !peer.pointee.deltas.isEmpty { peer.pointee.deltas.acknowledge(part, upTo: offset) }
       if peer.pointee.pace.underWay > 0 {
         peer.pointee.pace.acknowledged(part, upTo: offset.rawValue, now: shard.monotonic)

@@ -138,7 +138,7 @@ extension Store {
   private mutating func lookForShortage(time: UInt64) -> Bool {
     if evicts { raiseEvictionBound(time: time) }
     let wasShort = isShort
-    let ahead = isEvicting ? copyPages : 0
+    let ahead = isEvicting ? max(copyPages, time < demand.until ? demand.pages : 0) : 0
     isShort = !hasSpare(ahead + (wasShort ? max(1, copyPages / 4) : 1), time: time)
     // Garbage that cleaning can't free makes a store short below its eviction bound. Others can't evict what it owns.
     if !isShort || !wasShort { wasAmple = time }

@@ -94,6 +94,7 @@ extension Store {
     guard makeRoom(count - freedSoon, for: claim, mayEvictAhead: isRetried, time: time),
       let page = pages.allocateExtent(count)
     else {
+      if claim == .write, count < largestEvictingValue, victimBytes == 0 { demand = (count, time + 200) }
       throw .full
     }
     stagedPages += count

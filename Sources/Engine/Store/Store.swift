@@ -203,6 +203,8 @@ package struct Store: ~Copyable {
   /// Whether records are being written that are taken back if one of them fails: see `Store+Atomic`.
   var isInRun = false { didSet { notesChanges = isReplicated || isWatched || isInRun } }
   private(set) var notesChanges = false
+  /// Pages that a refused value needs and that only other owners can evict, and until when a retry is expected.
+  var demand: (pages: Int, until: UInt64) = (0, 0)
   /// Memory is so short that whoever has its writes copied here had better refuse them; see `updateShortage`.
   package internal(set) var isShort = false
   /// Even writes that add no data should be refused.
