@@ -130,7 +130,10 @@ extension Connections {
     countInput(connection)
     guard connection.pointee.isBlocked else { return }
     throttle.noteKept(connection.pointee.input.count, limit: memory.limits[.input])
-    let isExcess: Bool = throttle.isActive || connection.pointee.input.count > shard.limits.head + (64 << 10)
+    // Pausing splits pipelines, which costs throughput. So short input may grow, unless very many connections share
+    // the account.
+    let isCrowded: Bool = throttle.isActive && memory.limits[.input] < open << 10
+    let isExcess: Bool = isCrowded || connection.pointee.input.count > shard.limits.head + (64 << 10)
     if isExcess, !connection.pointee.isPaused {
       connection.pointee.isPaused = true
       shard.effects.append(.pause(connection.pointee.id))

@@ -14,7 +14,7 @@ extension Connections {
 
   /// Leaves a client's input to a later turn, unless it is small. Returns whether parsing has to stop.
   ///
-  /// The socket is not paused until much input has gathered, on it or on all sockets together, since the wait is short.
+  /// The socket is not paused until much input has gathered (see `boundInput`), since the wait is short.
   @inline(never)
   mutating func park(_ connection: UnsafeMutablePointer<Connection>, unparsed: Int, _ shard: borrowing Shard) -> Bool {
     guard unparsed > Self.smallInput, connection.pointee.peer?.pointee.isOfNode != true, !shard.isShuttingDown,
