@@ -116,8 +116,10 @@ extension World {
       let view: ClusterView? = hosts[$0].machine?.view
       return isAnyReady || view?.preferredRival != nil && view?.topology?.isWritten == true
     }
+    // Recovering a lone survivor and the journals of others leaves two as well, which the runbook says to merge.
+    let areBothRecovered: Bool = permitsRecovery && unwanted.contains { hosts[$0].machine?.view.preferredRival != nil }
     if !run.checksOrigin, !run.checksOnlySynced, run.interventions > 1, isAnyReady || !unwanted.isEmpty,
-      run.deployment.processes.contains(where: { $0?.mayBeRival == true })
+      areBothRecovered || run.deployment.processes.contains(where: { $0?.mayBeRival == true })
     {
       discard(unwanted, run)
     }
