@@ -8,7 +8,7 @@ import Wire
 //
 // Those of one partition stay in their order: as long as one waits, later ones join it. What waits is bounded by
 // `limits.heldOperations` and `limits.linkBytes`, long values, which stay in the extents that they were received into,
-// by `limits.collectedBytes`; beyond, the refusal is the answer, as before.
+// by `limits.collectedBytes`. Beyond that they are refused. `Shard.holdingLimit` adjusts the bound for a cache.
 
 extension Core {
   /// Whether an operation of which this would be the result waits instead.
