@@ -69,7 +69,7 @@ KVD_BYTE_SCAN(not_printable, KVD_NOT_PRINTABLE(b), b < 0x20 || b > 0x7E)
 KVD_BYTE_SCAN(line_feed, b == '\n', b == '\n')
 
 /* What ends or marks a request target: space, controls, bytes from 0x7F up, '#', '?' and '%'. */
-KVD_BYTE_SCAN(target_mark, ((kvd_v16)(b - 0x21) > 0x5D) | (b == '#') | (b == '?') | (b == '%'),
+KVD_BYTE_SCAN(target_mark, ((kvd_hits)(b + 1) < 0x22) | (b == '#') | (b == '?') | (b == '%'),
                    (uint8_t)(b - 0x21) > 0x5D || b == '#' || b == '?' || b == '%')
 
 /* Anything but a letter, a digit or '-': the end of nearly every field name. */

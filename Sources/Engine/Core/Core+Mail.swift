@@ -147,7 +147,7 @@ extension Core {
       let (key, sender) = (operation.pointee.key, Int(request.pointee.sender))
       if !request.pointee.isPut {
         if operations.queue.backlog.isEmpty, let record = shard.store.find(key, now: wall, hint: hint),
-          record.hasPlainAnswer(limits)
+          record.plainContent(limits) != nil
         {
           let staleness = shard.isReplicated ? shard.staleness(of: key.partition) : .none
           return PlainReply.post(record, staleness, now: wall, for: request, to: &shard.outboxes[sender])

@@ -152,15 +152,14 @@ extension Core {
   private mutating func respondPlainly(
     _ place: inout AnswerPlace, _ operation: UnsafePointer<Operation>, _ record: RecordView
   ) -> Bool {
-    guard record.hasPlainAnswer(limits) else { return false }
-    let value = record.value
+    guard let (value, contentType) = record.plainContent(limits) else { return false }
     if place.end - place.at < PlainHead.maximumCount &+ value.count {
       let connection = place.connection.unsafelyUnwrapped
       finish(&place)
       start(&place, connection, PlainHead.maximumCount &+ value.count)
     }
     place.at += responses.plainHead.writeFound(
-      contentLength: value.count, contentType: record.contentTypeCode,
+      contentLength: value.count, contentType: contentType,
       revision: record.revision(in: operation.pointee.key.partition), to: place.at)
     if record.hasExpiry { place.at = PlainHead.add(timeToLive: record.timeToLive(now: wall), before: place.at) }
     if shard.isReplicated {

@@ -83,7 +83,7 @@ struct PlainReply: BitwiseCopyable {
     return isReplicated && !isFound ? result.delayed(by: .concern) : result
   }
 
-  /// Answers a GET with a record that `RecordView.hasPlainAnswer`.
+  /// Answers a GET with a record that has `RecordView.plainContent`.
   @inline(__always)
   static func post(
     _ record: RecordView, _ staleness: Staleness, now: UInt64, for request: UnsafePointer<PlainRequest>,
@@ -135,12 +135,13 @@ struct PlainReply: BitwiseCopyable {
 }
 
 extension RecordView {
-  /// Whether a GET of it is answered with the usual fields alone, and with a copy of its value.
+  /// The value and its content type, if a GET is answered with the usual fields alone and with a copy of the value.
   @inline(always)
-  func hasPlainAnswer(_ limits: borrowing Limits) -> Bool {
-    let type = contentTypeCode
-    return value.count <= limits.copiedValue && !isTouched
-      && (type == ContentType.absent || !ContentType.isActive(code: type))
+  func plainContent(_ limits: borrowing Limits) -> (value: UnsafeRawBufferPointer, type: UInt8)? {
+    let (value, type) = (value, contentTypeCode)
+    guard value.count <= limits.copiedValue, !isTouched, type == ContentType.absent || !ContentType.isActive(code: type)
+    else { return nil }
+    return (value, type)
   }
 
   /// Milliseconds until it expires; 0 if it never does.
