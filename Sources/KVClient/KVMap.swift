@@ -123,22 +123,28 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
   /// Lets a value live this long from now on. Its revision stays. Returns whether there is one.
   @discardableResult
   public func touch(_ key: String, ttl: Duration) async throws -> Bool {
-    try await touch(key, ttl, isRead: false).status != 404
+    var terms: ClientTerms = terms(nil, .majority)
+    terms.timeToLive = timeToLive(ttl)
+    return try await client.call(.touch, map: map, key: key, terms: terms).status != 404
   }
 
   /// The value of a key with its revision, which lives this long from now on; nil if there is none.
   public func get(_ key: String, touch ttl: Duration) async throws -> KVEntry<Value>? {
-    let answer = try await touch(key, ttl, isRead: true)
+    let answer = try await read(key, touch: ttl)
     guard answer.status != 404, let revision = answer.revision else { return nil }
     return KVEntry(value: try decoder.decode(answer.bytes, key: key) as Value, revision: KVRevision(revision))
   }
 
-  private func touch(_ key: String, _ ttl: Duration, isRead: Bool) async throws -> ClientAnswer {
-    // With an idempotency key, nodes would return only short values.
-    var terms = isRead ? ClientTerms() : self.terms(nil, .majority)
-    terms.timeToLive = timeToLive(ttl)
-    if isRead { terms.bounds = FrameBounds(returnsOld: true) }
-    return try await client.call(.touch, map: map, key: key, terms: terms)
+  private func read(_ key: String, touch ttl: Duration) async throws -> ClientAnswer {
+    var terms: ClientTerms = terms(nil, .majority)
+    (terms.timeToLive, terms.bounds) = (timeToLive(ttl), FrameBounds(returnsOld: true))
+    do {
+      return try await client.callWithLargeResult(.touch, map: map, key: key, value: [], terms: terms)
+    } catch let error as KVError where error.codeName == ClientErrorCode.upgradeRequired.name {
+      // Nodes before 0.5.0 would keep a copy of the value for each idempotency key.
+      terms.once = nil
+      return try await client.call(.touch, map: map, key: key, terms: terms)
+    }
   }
 
   /// Milliseconds from 1 on.

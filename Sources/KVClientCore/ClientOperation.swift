@@ -129,6 +129,7 @@ package struct ClientOperation: Sendable {
       switch operation {
       case .readMapSettings, .setMapSettings: Greeting.settingsVersion
       case .deleteKeys, .takeMessages, .updateMessages, .readGroups, .setGroup: Greeting.deletionVersion
+      case .touch where needsSessionKey && terms.bounds?.returnsOld == true: Greeting.deletionVersion
       case _ where terms.concern?.sync == .required: Greeting.syncVersion
       default: isNew ? Greeting.ringVersion : Greeting.currentVersion
       }

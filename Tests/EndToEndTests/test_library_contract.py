@@ -115,12 +115,13 @@ def test_a_write_whose_response_is_lost_is_retried_unless_the_client_has_opted_o
 
 
 @pytest.mark.parametrize("op, fields", [
-    ("delete_prefix", {"prefix": "k"}), ("touch", {"key": "k", "ttl": 60_000}), ("configure", {"mode": "atomic"})])
+    ("delete_prefix", {"prefix": "k"}), ("touch", {"key": "k", "ttl": 60_000}), ("configure", {"mode": "atomic"}),
+    ("get", {"key": "k", "ttl": 60_000})])
 def test_a_first_attempt_that_arrives_after_its_retry_changes_nothing(each, op, fields):
     @each
     def _(library):
         with running() as node, DelayingTunnel(library, node) as tunnel, behind(library, tunnel) as kv:
-            kv.set(map="delayed", key="k", value="old")
+            kv.set(map="delayed", key="k", value="old" * 3000)
             tunnel.marker = b"delayed"
             getattr(kv, op)(map="delayed", **fields)
             assert node.call("PUT", "/v1/maps/delayed", '{"mode":"replicated"}').status == 200

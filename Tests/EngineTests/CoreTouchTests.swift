@@ -93,6 +93,32 @@ struct CoreTouchTests {
     node.checkAtRest()
   }
 
+  @Test("a retry of a read with a session key returns the current value and changes nothing", arguments: [1, 2])
+  func sessionReads(cores: Int) {
+    let node = TestNode(cores: cores)
+    let (path, long) = ("/" + node.key(on: cores - 1), String(repeating: "x", count: 50_000))
+    func read(_ sequence: Int) -> Answer {
+      CoreTouchTests.ask(
+        node, "GET", path + "?touch=60s", ["Idempotency-Key: kvd~session00001" + "0000000\(sequence)0000000\(sequence)"]
+      )
+    }
+    let written = node.ask("PUT", path, body: long)
+    #expect(read(1).text == long)
+    #expect(node.cores[cores - 1].keyspace.results.footprint < long.utf8.count)
+    node.advance(1_000)
+    let retried = read(1)
+    #expect(retried.text == long && retried.etag == written.etag && retried["kvd-ttl"] == "59000ms")
+    #expect(retried["idempotency-replayed"] == "true")
+
+    let replaced = node.ask("PUT", path, body: "new")
+    for answer in [read(1), node.ask("GET", path)] {
+      #expect(answer.text == "new" && answer.etag == replaced.etag && answer["kvd-ttl"] == nil)
+    }
+    #expect(node.ask("DELETE", path).status == 204)
+    #expect(read(1).status == 404 && read(2).status == 404 && read(1).status == 422)
+    node.checkAtRest()
+  }
+
   @Test("what touch doesn't go with is refused")
   func refusals() {
     let node = TestNode()

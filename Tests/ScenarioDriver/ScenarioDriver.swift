@@ -80,6 +80,8 @@ import Synchronization
 
   private static func call(_ request: Request, _ map: KVMap<String>, _ key: String) async throws -> JSON {
     switch (request.op, request.from) {
+    case ("get", _) where request.timeToLive != nil:
+      return JSON(try await map.get(key, touch: request.timeToLive!)?.value)
     case ("get", _): return JSON(try await map.get(key, read: request.readLevel)?.value)
     case ("set", _):
       let revision: KVRevision = try await map.update(

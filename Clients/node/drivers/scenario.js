@@ -15,7 +15,7 @@ const replicas = new Map();
 const locks = new Map();
 
 const operations = {
-  get: (r) => map(r).get(r.key, { read: r.read }),
+  get: (r) => map(r).get(r.key, { read: r.read, touch: r.ttl }),
   set: (r) => map(r).set(r.key, r.value, { ttl: r.ttl, concern: r.concern, if: r.if }),
   delete: (r) => map(r).delete(r.key),
   increment: async (r) => String(await map(r).increment(r.key, BigInt(r.by), { max: r.max && BigInt(r.max) })),

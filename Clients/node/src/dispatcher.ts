@@ -287,7 +287,7 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
     } else if (status === 413 && operation.protection === Protection.sessionKey && operation.returnsValues) {
       // Nodes keep no large results for retries, and have applied nothing.
       this.sessions.release(operation);
-      [operation.protection, operation.mayBeApplied] = [Protection.none, false];
+      [operation.protection, operation.mayBeApplied] = [operation.protectionFor(false), false];
       this.retry(operation);
     } else if (status >= 500 || status === 401 || status === 403) {
       // Nodes do not keep server errors for retries, and check the token before they look for an earlier result.
@@ -369,7 +369,9 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
       operation.with({ range: encodeRange(this.nodes.version, 0) });
     }
     const needsKey = protection === Protection.sessionKey || protection === Protection.ordinaryKey;
-    if (needsKey && operation.sequence === 0) this.sessions.assign(operation);
+    // Nodes before 0.5.0 would keep a copy of the value for each read with `touch`.
+    const isExempt = code === Code.touch && connection.version < CODE_VERSION && operation.returnsValues;
+    if (needsKey && operation.sequence === 0 && !isExempt) this.sessions.assign(operation);
     connection.add(operation);
   }
 

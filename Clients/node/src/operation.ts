@@ -124,7 +124,7 @@ export class Operation {
     const { code } = this;
     if (this.sequence !== 0) return Protection.ordinaryKey;
     if (!this.isWrite || code === Code.updateMessages) return Protection.unneeded;
-    if (code === Code.touch && (this.returnsValues || this.hasRevision)) return Protection.unneeded;
+    if (code === Code.touch && this.hasRevision) return Protection.unneeded;
     if (!isIdempotent) return code === Code.touch || code === Code.configure ? Protection.unneeded : Protection.none;
     const mayWait = code === Code.send || code === Code.configure || code === Code.deleteKeys;
     return mayWait ? Protection.ordinaryKey : Protection.sessionKey;

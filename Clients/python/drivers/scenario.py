@@ -44,7 +44,7 @@ class Driver:
         ttl = request["ttl"] / 1000 if "ttl" in request else None
         match request["op"]:
             case "get":
-                return await call(values.get, key, read=request.get("read"))
+                return await call(values.get, key, touch=ttl, read=request.get("read"))
             case "set":
                 condition = request.get("if")
                 if condition not in (None, "absent"):

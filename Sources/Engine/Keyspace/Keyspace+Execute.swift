@@ -133,7 +133,11 @@ extension Keyspace {
     let hasLapsed = hasLapsed(
       first.result, operation, written: first.end - UInt64(shard.limits.idempotencyWindow), &shard)
     var result = hasLapsed ? OperationResult(.lapsed) : first.result
-    if !hasLapsed { result.value = shard.turn.scratch.copy(first.result.value) }
+    if result.status == .ok, Self.isSessionRead(operation) {
+      result = readAgain(operation, &shard)
+    } else if !hasLapsed {
+      result.value = shard.turn.scratch.copy(first.result.value)
+    }
     result.isReplayed = result.status != Problem.keyReused.status
     return result
   }
@@ -146,6 +150,10 @@ extension Keyspace {
     _ shard: inout Shard
   ) {
     let partition = operation.pointee.key.partition
+    var result: OperationResult = result
+    if result.status == .ok, Self.omitsValue(of: operation, shard) {
+      result.value = shard.turn.scratch.copyAsWritten(RecordView(result.value.baseAddress!), hasValue: false)
+    }
     results.remember(
       operation.pointee.options.idempotencyKey, partition, fingerprint, result,
       basis: shard.basis(of: result, in: partition), now: shard.wall, limits: shard.limits)

@@ -41,8 +41,29 @@ extension Keyspace {
   /// key it is also kept in memory.
   func showProblem(_ record: RecordView, _ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Problem? {
     if record.value.count > shard.limits.editedValue { return .shownTooLarge }
-    let isKept = operation.pointee.options.idempotencyKey.count > 0
+    let isKept = operation.pointee.options.idempotencyKey.count > 0 && !Self.omitsValue(of: operation, shard)
     return isKept && record.length + RecordView.touchRoom > shard.limits.copiedValue ? .shownTooLargeToKeep : nil
+  }
+
+  /// Whether the operation is a read with `touch` and a session key. Its retries read the value again, so that its
+  /// result needs no memory for the value.
+  static func isSessionRead(_ operation: UnsafePointer<Operation>) -> Bool {
+    operation.pointee.kind == .touch && operation.pointee.options.bounds?.returnsOld == true
+      && SessionKey(operation.pointee.options.idempotencyKey) != nil
+  }
+
+  /// Whether the result is saved without its value. An older node would replay such a result as an empty value.
+  static func omitsValue(of operation: UnsafePointer<Operation>, _ shard: borrowing Shard) -> Bool {
+    isSessionRead(operation) && shard.cluster.permits(.sessions)
+  }
+
+  /// The result of retrying an `isSessionRead` that was applied: the current value, whose time to live stays.
+  mutating func readAgain(_ operation: UnsafePointer<Operation>, _ shard: inout Shard) -> OperationResult {
+    guard let record: RecordView = lookUp(operation.pointee.key, shard) else { return OperationResult(.notFound) }
+    guard record.value.count <= shard.limits.editedValue else { return OperationResult(.touchTooLarge) }
+    var result: OperationResult = OperationResult(stored: .ok, record.revision(in: operation.pointee.key.partition))
+    (result.value, result.form) = (shard.turn.scratch.copyAsWritten(record), .currentRecord)
+    return result
   }
 }
 
@@ -96,7 +117,7 @@ extension OperationResult {
     (contentType, value, isStoredValue) = (record.contentType, record.value, true)
     guard form == .currentRecord else { return }
     revision = record.revision(in: revision.partition)
-    timeToLive = max(1, record.expiry &- min(record.expiry, now))
+    timeToLive = record.timeToLive(now: now)
   }
 }
 

@@ -29,7 +29,7 @@ MAX_KNOWN_MAPS = 4096
 
 _LOCAL_READ = Kind("read", is_grouped=True)
 _CONSISTENT_READ = Kind("consistent read", is_grouped=True)
-# A repetition is harmless, and an idempotency key would limit the value to 4 KiB.
+# It is retried even without an idempotency key.
 _TOUCHING_READ = Kind("write", is_grouped=True)
 _WRITE = Kind("write", is_write=True, is_grouped=True)
 # Responses are in order, so writes that wait for the disk are pipelined only with each other.
@@ -153,13 +153,18 @@ class KeyOperations(Generic[V]):
 
     def _replace(self, key: str, call: Call) -> Op[V | None]:
         """Sends a write that returns the previous value."""
-        headers = call.headers = call.headers + _RETURN_PREVIOUS
+        call.headers += _RETURN_PREVIOUS
+        return self._value(key, (yield from self._write_for_value(key, call)))
+
+    def _write_for_value(self, key: str, call: Call) -> Op[Response]:
+        """Sends a write whose response contains a stored value."""
+        headers = call.headers
         response = yield from self._write(key, call)
         if response.status == 413 and self._core.is_idempotent and response.is_from_node:
             # Nodes remember at most 4 KiB for an idempotency key, so a longer value is only returned without one.
             call.headers = headers
             response = yield from self._write(key, call, self._core.write_with_key(call, ""))
-        return self._value(key, response)
+        return response
 
     def _learn_mode(self, deadline: float) -> Op[None]:
         modes = self._core.modes
@@ -194,8 +199,15 @@ class KeyOperations(Generic[V]):
     def _get(self, key: str, touch: Duration | None, read: ReadLevel | None, timeout: Duration | None) -> Op[Response]:
         if touch is None:
             return self._read(key, read, self._core.deadline(timeout))
-        call = self._call(_TOUCHING_READ, "GET", key, "&touch=" + format_duration(touch), self._core.deadline(timeout))
-        return self._write(key, call, self._core.call(call))
+        return self._read_and_touch(key, "&touch=" + format_duration(touch), self._core.deadline(timeout))
+
+    def _read_and_touch(self, key: str, query: str, deadline: float) -> Op[Response]:
+        # Nodes before 0.5.0 would keep a copy of the value for each idempotency key.
+        is_old = yield from self._is_old(deadline)
+        call = self._call(_TOUCHING_READ, "GET", key, query, deadline)
+        if is_old:
+            return (yield from self._write(key, call, self._core.call(call)))
+        return (yield from self._write_for_value(key, call))
 
     def _value(self, key: str, response: Response) -> V | None:
         if response.status == 200:
