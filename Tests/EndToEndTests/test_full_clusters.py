@@ -124,12 +124,13 @@ def write_twice_over_frames(node, key, value):
         return [client.results(number, 1)[0].status for number in numbers]
 
 
-@pytest.mark.parametrize("write_twice, size, cores", [
-    (write_twice_over_http, 1 << 20, 1), (write_twice_over_http, 3 << 20, 1), (write_twice_over_http, 1 << 20, 2),
-    (write_twice_over_frames, 1 << 20, 1), (write_twice_over_frames, 1 << 20, 2),
-    (write_twice_over_frames, 240_000, 1)])
-def test_a_burst_into_a_small_cache_waits_and_keeps_its_order(cluster, write_twice, size, cores):
-    nodes, value = start_small(cluster, "--evict", "lru", "--cores", str(cores), "--shards", "1"), bytes(size)
+@pytest.mark.parametrize("write_twice, size, cores, shards", [
+    (write_twice_over_http, 1 << 20, 1, 1), (write_twice_over_http, 3 << 20, 1, 1),
+    (write_twice_over_http, 1 << 20, 2, 1), (write_twice_over_http, 600_000, 2, 2),
+    (write_twice_over_frames, 1 << 20, 1, 1), (write_twice_over_frames, 1 << 20, 2, 1),
+    (write_twice_over_frames, 600_000, 2, 2), (write_twice_over_frames, 240_000, 1, 1)])
+def test_a_burst_into_a_small_cache_waits_and_keeps_its_order(cluster, write_twice, size, cores, shards):
+    nodes, value = start_small(cluster, "--evict", "lru", "--cores", str(cores), "--shards", str(shards)), bytes(size)
 
     def write(number):
         if number % 2:

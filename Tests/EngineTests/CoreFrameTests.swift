@@ -61,6 +61,21 @@ struct CoreFrameTests {
     node.checkAtRest()
   }
 
+  @Test("reads that ask for a revision share a REPLY")
+  func readsOfOwnWrites() {
+    let node = TestNode()
+    let client = FrameClient(node)
+    #expect(node.ask("PUT", "/k", body: "v").status == 201)
+    var terms = OperationTerms()
+    terms.minimum = Revision(partition: PartitionID(UInt16(node.partition(of: "k"))), epoch: Epoch(0), offset: .none)
+    let before = node.cores[0].shard.metrics.value(.framesSent)
+    client.client.send(
+      client.request((0..<10).map { _ in Step(operation: .get, answer: .reply, key: "k", terms: terms) }))
+    node.settle()
+    #expect(client.statuses() == Array(repeating: 200, count: 10))
+    #expect(node.cores[0].shard.metrics.value(.framesSent) == before + 1)
+  }
+
   @Test("every operation, with what it may ask for")
   func operations() {
     let node = TestNode()

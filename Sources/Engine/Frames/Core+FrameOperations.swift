@@ -63,10 +63,11 @@ extension Core {
     let record = view.record
     let isRare = view.conditions != 0 || record.hasExpiry || view.operationByte == OperationKind.increment.rawValue
     let isExpiringPut = isRare && view.conditions == 0 && view.operationByte == OperationKind.put.rawValue
-    let hasOnlyReadLevel: Bool =
-      view.conditions == OperationLayout.concernCondition && view.operationByte == OperationKind.get.rawValue
+    let isSimpleRead: Bool =
+      view.conditions & ~(OperationLayout.concernCondition | OperationLayout.minimumCondition) == 0
+      && view.operationByte == OperationKind.get.rawValue
     // The terms of other operations lie in scratch memory, which lasts for a batch.
-    if isRare, !isExpiringPut, !hasOnlyReadLevel, !isRepeatablePut(view) { runBatch() }
+    if isRare, !isExpiringPut, !isSimpleRead, !isRepeatablePut(view) { runBatch() }
     let operation = frames.operations + frames.count
     let entry = frames.entries + frames.count
     entry.initialize(
@@ -97,6 +98,16 @@ extension Core {
       return refuse(operation: operation, entry.pointee, error)
     }
     if keyspace.maps.affectsReads { keyspace.maps.raiseReadLevel(of: operation) }
+    if record.mapCount > 0, !frame.isForwarded { shard.turn.inputBudget.charge(TurnBudget.parsingCost) }
+    joinFrameBatch(operation, entry)
+    guard isRare, !isSimpleRead else { return }
+    if !operation.pointee.options.isRepeatablePut, !operation.pointee.options.isExpiringPut { runBatch() }
+  }
+
+  /// Routes and counts the operation behind the batch's last. It is prefetched, and may take the fast path, only if
+  /// this core executes it.
+  @inline(always)
+  mutating func joinFrameBatch(_ operation: UnsafePointer<Operation>, _ entry: UnsafeMutablePointer<FrameEntry>) {
     let owner = destination(of: operation)
     entry.pointee.core = Int32(truncatingIfNeeded: owner)
     let fetch = frames.fetches + frames.count
@@ -107,8 +118,6 @@ extension Core {
     }
     shard.store.goOn(frames.fetches, behind: frames.count)
     frames.count &+= 1
-    guard isRare, !hasOnlyReadLevel else { return }
-    if !operation.pointee.options.isRepeatablePut, !operation.pointee.options.isExpiringPut { runBatch() }
   }
 
   /// A key of a cache, from a node or from a client.

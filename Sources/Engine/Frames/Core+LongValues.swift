@@ -146,8 +146,7 @@ extension Core {
       return refuse(operation: operation, entry, error)
     }
     frames.entries.initialize(to: entry)
-    frames.entries.pointee.core = Int32(truncatingIfNeeded: destination(of: operation))
-    frames.count = 1
+    joinFrameBatch(operation, frames.entries)
   }
 
   /// Gives up a value that will not be stored, or the rest of one that was.
