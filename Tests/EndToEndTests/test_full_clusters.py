@@ -144,11 +144,17 @@ def test_a_burst_into_a_small_cache_waits_and_keeps_its_order(cluster, write_twi
     assert {tuple(each) for each in seen[1::2]} <= {(201, 200), (201, 201)}
 
 
-def test_chunked_uploads_wait_for_eviction(cluster):
+@pytest.mark.parametrize("clients", [1, 60])
+def test_chunked_uploads_wait_for_eviction(cluster, clients):
     nodes, chunks = start_small(cluster, "--evict", "lru"), b"10000\r\n%b\r\n" % bytes(65536) * 40 + b"0\r\n\r\n"
-    head = "PUT /large%d?timeout=25s HTTP/1.1\r\nHost: kvd\r\nTransfer-Encoding: chunked\r\n\r\n"
-    assert set(statuses(nodes[0], ((head % number).encode() + chunks for number in range(40)), depth=1)) == {201}
-    assert nodes[0].call("GET", "/large39?read=linearizable").body == bytes(40 * 65536)
+    head = "PUT /large%d?timeout=15s HTTP/1.1\r\nHost: kvd\r\nTransfer-Encoding: chunked\r\n\r\n"
+
+    def upload(number):
+        return statuses(nodes[number % HOSTS], [(head % number).encode() + chunks])[0]
+
+    with ThreadPoolExecutor(clients) as pool:
+        assert {*pool.map(upload, range(60)), upload(60)} == {201}
+    assert nodes[0].call("GET", "/large60?read=linearizable").body == bytes(40 * 65536)
 
 
 def test_unfinished_uploads_do_not_delay_smaller_ones(cluster):

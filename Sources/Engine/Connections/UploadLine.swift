@@ -1,21 +1,35 @@
 import Basics
 
 /// The clients whose large values wait, unread and in order, while memory is freed for the first of them.
+///
+/// A chunked upload waits each time that it outgrows its memory. It then keeps its place among the others, so that the
+/// oldest are finished before further ones take memory.
 struct UploadLine {
+  /// A chunked upload, which must not wait for uploads that wait for its memory.
+  struct Growth {
+    /// The pages that it has already.
+    let heldPages: Int
+    /// When its request arrived (monotonic nanoseconds).
+    let started: UInt64
+  }
+
   /// Times are monotonic nanoseconds.
   fileprivate struct Upload {
     let connection: ConnectionID
     let pages: Int
-    /// Whether it has memory already and only needs more, so that it must not wait for other uploads.
-    let isChunked: Bool
+    let growth: Growth?
     /// Bytes that it has reserved in the `bodies` pool.
     let granted: Int
     let since: UInt64
     /// When the client's own `timeout` ends.
     let expiry: UInt64
+
+    var arrival: UInt64 { growth?.started ?? since }
   }
 
   fileprivate var waiting: ArraySlice<Upload> = []
+  /// The pages of the waiting uploads that have some.
+  fileprivate var heldPages: Int = 0
   /// The connection whose wait has just ended, and whether that was by its timeout.
   fileprivate var resumed: (connection: ConnectionID, isLate: Bool)?
   /// When an upload last got its memory, and a time before which none expires.
@@ -44,8 +58,14 @@ extension Shard {
 
 extension Connections {
   /// Whether a further upload of so many pages would add to a burst that a cache has yet to store.
-  private func isCongested(pages: Int, _ shard: borrowing Shard) -> Bool {
-    shard.store.isEvicting && !shard.partitions.isEmpty && (memory.isCongested || shard.store.isCrowded(by: pages))
+  ///
+  /// - Parameter growth: nil if its length is known. A chunked upload starts at once, since it may be small.
+  /// - Parameter ignored: pages of other uploads that do not count.
+  private func isCongested(
+    pages: Int, growth: UploadLine.Growth? = nil, ignoring ignored: Int = 0, _ shard: borrowing Shard
+  ) -> Bool {
+    guard shard.store.isEvicting, !shard.partitions.isEmpty, growth?.heldPages != 0 else { return false }
+    return memory.isCongested || shard.store.isCrowded(by: pages, mayGrow: growth != nil, ignoring: ignored)
   }
 
   /// Whether a client's value is received on the heap, where it waits for the `bodies` pool, although it might fit.
@@ -64,22 +84,24 @@ extension Connections {
   ///
   /// - Parameter timeout: the request's, in milliseconds; 0 if it has none.
   mutating func mustWait(
-    _ connection: UnsafeMutablePointer<Connection>, toStore bytes: Int, isChunked: Bool = false, timeout: UInt32,
-    _ shard: inout Shard
+    _ connection: UnsafeMutablePointer<Connection>, toStore bytes: Int, growth: UploadLine.Growth? = nil,
+    timeout: UInt32, _ shard: inout Shard
   ) throws(Problem) -> Bool {
     try checkExpiry(of: connection)
     let id: ConnectionID = connection.pointee.id
     // In a cluster, a shorter value waits as an operation.
     guard uploads.resumed.take()?.connection != id, !shard.isShuttingDown,
-      !shard.isReplicated || shard.partitions.isEmpty || isChunked || bytes > shard.limits.editedValue,
+      !shard.isReplicated || shard.partitions.isEmpty || growth != nil || bytes > shard.limits.editedValue,
       connection.pointee.peer?.pointee.isOfNode != true, let pages: Int = shard.store.pagesToGather(forValue: bytes),
-      !isChunked && isCongested(pages: pages, shard) || !shard.store.hasGathered(pages, time: shard.wall)
+      isCongested(pages: pages, growth: growth, shard) || !shard.store.hasGathered(pages, time: shard.wall)
     else { return false }
     let expiry: UInt64 = timeout == 0 ? .max : shard.monotonic + UInt64(timeout) * 1_000_000
-    uploads.waiting.append(
-      UploadLine.Upload(
-        connection: id, pages: pages, isChunked: isChunked,
-        granted: memory.takeGrant(in: .bodies, for: .connection(id)), since: shard.monotonic, expiry: expiry))
+    let upload: UploadLine.Upload = UploadLine.Upload(
+      connection: id, pages: pages, growth: growth, granted: memory.takeGrant(in: .bodies, for: .connection(id)),
+      since: shard.monotonic, expiry: expiry)
+    let place: Int? = growth == nil ? nil : uploads.waiting.firstIndex { $0.arrival > upload.arrival }
+    uploads.waiting.insert(upload, at: place ?? uploads.waiting.endIndex)
+    uploads.heldPages += growth?.heldPages ?? 0
     (uploads.deadline, uploads.nextExpiry) = (0, min(uploads.nextExpiry, expiry))
     (connection.pointee.isBlocked, connection.pointee.isQueued) = (true, true)
     return true
@@ -102,7 +124,7 @@ extension Connections {
       shard.monotonic < uploads.endOfPatience(for: upload, shard.limits)
     {
       guard shard.turn.budget.allowsStep(isFirst: true) else { return false }
-      let isHeldBack: Bool = !upload.isChunked && isCongested(pages: upload.pages, shard)
+      let isHeldBack: Bool = isCongested(pages: upload.pages, growth: upload.growth, ignoring: uploads.heldPages, shard)
       switch isHeldBack ? .waiting : shard.store.gather(upload.pages, time: shard.wall) {
       case .advancing:
         shard.turn.budget.exhaust()
@@ -121,6 +143,7 @@ extension Connections {
     let isFirst: Bool = index == uploads.waiting.startIndex
     let upload: UploadLine.Upload = isFirst ? uploads.waiting.removeFirst() : uploads.waiting.remove(at: index)
     if isFirst { shard.store.gatheredPages = 0 }
+    uploads.heldPages -= upload.growth?.heldPages ?? 0
     uploads.deadline = uploads.waiting.isEmpty ? .max : 0
     if uploads.waiting.isEmpty { uploads.waiting = [] }
     if upload.granted > 0 { memory.restoreGrant(upload.granted, in: .bodies, for: .connection(upload.connection)) }

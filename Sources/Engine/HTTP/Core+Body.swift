@@ -45,10 +45,15 @@ extension Core {
     if count > 0, connections.mustWait(connection, body, count, endpointTable, &shard) { return 0 }
     let used: Int
     do {
-      if body.pointee.head.chunked, let capacity: Int = shard.store.capacity(of: body.pointee.staged, adding: count),
-        try connections.mustWait(connection, toStore: capacity, isChunked: true, timeout: body.pointee.timeout, &shard)
-      {
-        return 0
+      if body.pointee.head.chunked, let capacity: Int = shard.store.capacity(of: body.pointee.staged, adding: count) {
+        let growth = UploadLine.Growth(heldPages: body.pointee.staged!.pageCount, started: body.pointee.started)
+        if try connections.mustWait(
+          connection, toStore: capacity, growth: growth, timeout: body.pointee.timeout, &shard)
+        {
+          return 0
+        }
+        // Growing chunk by chunk could need more than has been freed. These bytes may not all be part of the value.
+        try? shard.store.grow(&body.pointee.staged!, by: count, time: wall)
       }
       used =
         body.pointee.head.chunked
@@ -215,7 +220,8 @@ extension Core {
       let isChunked: Bool = head.pointee.chunked
       let capacity: Int = isChunked ? limits.stagedBody : head.pointee.contentLength
       let timeout: UInt32 = operation.pointee.hasOptions ? operation.pointee.options.timeout : 0
-      if try connections.mustWait(connection, toStore: capacity, isChunked: isChunked, timeout: timeout, &shard) {
+      let growth: UploadLine.Growth? = isChunked ? UploadLine.Growth(heldPages: 0, started: monotonic) : nil
+      if try connections.mustWait(connection, toStore: capacity, growth: growth, timeout: timeout, &shard) {
         return nil
       }
       if !isChunked, connections.mustCollect(capacity, shard) { return BodyPlan(staged: nil, limit: limit) }

@@ -36,8 +36,10 @@ extension Store {
 
   /// Whether uploads in progress, which cannot be evicted, leave too little for another of so many pages. The smaller
   /// it is, the more they may take, so that large and slow ones do not delay it.
-  func isCrowded(by count: Int) -> Bool {
-    stagedPages - lentPages > max(sharePages / 8, sharePages / 4 * 3 - 16 * count)
+  ///
+  /// - Parameter mayGrow: whether its length is unknown. Many such uploads must leave memory for the first to finish.
+  func isCrowded(by count: Int, mayGrow: Bool, ignoring ignored: Int) -> Bool {
+    stagedPages - lentPages - ignored > max(sharePages / 8, sharePages / 4 * (mayGrow ? 1 : 3) - 16 * count)
   }
 
   /// Frees the next few of `count` pages. They count as used until `gatheredPages` is reset.
