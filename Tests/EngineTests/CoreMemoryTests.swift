@@ -66,6 +66,31 @@ struct CoreMemoryTests {
     node.checkAtRest()
   }
 
+  @Test("readers of old versions of a value cannot take the memory that writes need", arguments: [1, 2])
+  func slowReaders(cores: Int) {
+    let node = TestNode(cores: cores, memory: 16 << 20)
+    let (path, value) = ("/" + node.key(on: cores - 1), Self.value(300_000))
+    func read(_ path: String) -> TestClient {
+      let reader = node.connect(0)
+      reader.holdsSends = true
+      reader.send(request("GET", path))
+      node.settle()
+      return reader
+    }
+    _ = node.ask("PUT", "/constant", [], value)
+    let bystander = read("/constant")
+    let readers = (0..<70).map { _ in
+      #expect(node.ask("PUT", path, [], value).status < 300)
+      node.advance(50)
+      return read(path)
+    }
+    #expect(readers.first!.wasAborted && !readers.suffix(12).contains { $0.wasAborted })
+    for reader in readers + [bystander] { reader.holdsSends = false }
+    node.settle()
+    for reader in readers.suffix(12) + [bystander] { #expect(reader.takeAnswers().map(\.body) == [value]) }
+    node.checkAtRest()
+  }
+
   @Test("a value that is being sent stays as it was while it is replaced, deleted and cleaned away", arguments: [1, 2])
   func pinned(cores: Int) {
     let node = TestNode(cores: cores, memory: 8 << 20)

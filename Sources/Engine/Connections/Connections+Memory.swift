@@ -7,7 +7,7 @@ extension Connections {
 
   /// Whether so much has changed that the ledger must know before the next periodic report.
   @inline(__always) func isReportDue(_ store: borrowing Store) -> Bool {
-    let pinned: Int = store.pinnedDeadPages &<< PageAllocator.pageShift
+    let pinned: Int = store.removed.pages &<< PageAllocator.pageShift
     let changes: Int = (transitBytes ^ memory.reported[.transit]) | (unstoredBytes ^ memory.reported.unstored)
     return changes | (pinned ^ memory.reported.pinned) >= CoreLedger.granularity
   }

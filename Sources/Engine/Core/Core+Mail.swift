@@ -106,6 +106,7 @@ extension Core {
     case .hungUp:
       let (hungUp, core) = HangUps.read(payload)
       operations.shortenWaits(of: hungUp, on: core, limits)
+    case .reclaim: disconnectReaders(of: ReclaimedSegments(mail: payload))
     case .stalledCopies: _ = endpoints.noteStalls(payload.loadUnaligned(as: StallCounts.self))
     case .copyFailed:
       let failure = payload.load(as: CopyFailure.self)

@@ -21,6 +21,9 @@ extension Core {
     }
     if operations.feed.isUsed { advanceFeed() }
     if shard.coreCount > 1 { shard.releaseForeign() }
+    if shard.store.removed.isDue(now: monotonicMilliseconds), let reclaimed = ReclaimedSegments(&shard) {
+      disconnectReaders(of: reclaimed)
+    }
   }
 
   /// Gives memory that went out of use back to the kernel, a few areas per turn, when it is much; and asks for some.
@@ -43,7 +46,7 @@ extension Core {
     shard.store.balanceDescriptors()
     var usage: MemoryUsage = MemoryUsage()
     usage[.data] = shard.store.pages.residentPages << PageAllocator.pageShift
-    usage.pinned = shard.store.pinnedDeadPages << PageAllocator.pageShift
+    usage.pinned = shard.store.removed.pages << PageAllocator.pageShift
     usage[.metadata] = shard.store.metadataBytes
     usage[.results] = keyspace.results.footprint
     usage[.cachedCopies] = keyspace.cachedCopies.bytes
@@ -73,6 +76,13 @@ extension Core {
     // The next sample continues with the others. In an emergency, the bound matters more than latency.
     for id in victims.prefix(pressure.isEmergency ? victims.count : 4 * Turn.responses) {
       if let connection = connections.find(id) { shed(connection, .outOfHeadroom) }
+    }
+  }
+
+  /// Frees removed segments of any core by ending the connections that they are being sent to.
+  mutating func disconnectReaders(of reclaimed: ReclaimedSegments) {
+    forEachConnection { core, connection in
+      if reclaimed.isHeld(by: connection) { core.shed(connection, .outOfHeadroom) }
     }
   }
 

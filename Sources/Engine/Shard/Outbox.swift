@@ -32,6 +32,8 @@ enum MailKind: UInt32 {
   case stalledCopies
   /// A record for one of the receiver's partitions could not be stored: `CopyFailure`.
   case copyFailed
+  /// The sender needs removed segments back: see `ReclaimedSegments`.
+  case reclaim
 }
 
 /// The header of every message: its total length in bytes (a multiple of eight) and its kind.

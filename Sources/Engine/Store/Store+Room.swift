@@ -206,7 +206,7 @@ extension Store {
     precondition(id > 0 && id < segmentCount && segment.pointee.pins > 0, "segment \(id) is not pinned")
     segment.pointee.pins -= 1
     guard segment.pointee.pins == 0, segment.pointee.flags.contains(.zombie) else { return }
-    pinnedDeadPages -= Int(segment.pointee.pages)
+    removed.remove(id)
     recycle(id)
   }
 }

@@ -213,7 +213,7 @@ extension Store {
     p.pointee.tombstones -= Int(segment.pointee.tombstones)
     deadBytes -= Int(segment.pointee.dead)
     segment.pointee.flags = segment.pointee.flags.union(.zombie)
-    if segment.pointee.pins == 0 { recycle(id) } else { pinnedDeadPages += Int(segment.pointee.pages) }
+    if segment.pointee.pins == 0 { recycle(id) } else { removed.append(id, pages: Int(segment.pointee.pages)) }
   }
 
   /// Returns the pages of a segment that no log has.

@@ -191,8 +191,7 @@ package struct Store: ~Copyable {
   var chargedPages = 0
   /// Free pages that are kept for a large value; see `gather`.
   var gatheredPages: Int = 0
-  /// Pages of segments that only pins keep alive.
-  var pinnedDeadPages = 0
+  var removed: RemovedSegments = RemovedSegments()
 
   /// Keys, expired ones that were not noticed yet included.
   package private(set) var count = 0
