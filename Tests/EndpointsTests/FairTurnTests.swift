@@ -28,6 +28,21 @@ import Testing
     #expect(heavy.takeAnswers().count == 6000 && node.ask("GET", "/k").text == "6999")
   }
 
+  @Test("a pipeline pays for the growth of the index that its new keys cause")
+  func newKeys() {
+    #expect(node.ask("PUT", "/v1/maps/m", body: #"{"mode":"atomic"}"#).status == 200)
+    let client = node.connect()
+    func turnsOfLoad() -> Int {
+      let before = node.turns
+      client.send((0..<20_000).flatMap { request("PUT", "/v1/maps/m/\($0)", body: "v") })
+      node.settle()
+      #expect(client.takeAnswers().count == 20_000)
+      return node.turns - before
+    }
+    let (inserting, overwriting) = (turnsOfLoad(), turnsOfLoad())
+    #expect(inserting > overwriting * 3 / 2)
+  }
+
   @Test("while many connections ask for reports, turns only read, and the reports follow in order")
   func crowdOfReports() {
     var crowd: [TestClient] = []

@@ -112,6 +112,7 @@ package struct Core: ~Copyable {
     shard.turn.streamBudget = Turn.streamBytes
     shard.turn.budget.begin(size: shard.configuration.turnBudget)
     shard.turn.inputBudget.begin(size: shard.configuration.turnBudget)
+    shard.store.growthWork = 0
     shard.metrics.count(.turns)
     shard.metrics.longestTurn = longestTurn
     shard.store.updateQuota()

@@ -185,6 +185,7 @@ extension Core {
     }
     shard.metrics.answered(.get, .ok, times: gets)
     shard.turn.inputBudget.charge(requests: count, pending: operations.postponed.count &- pending)
+    shard.turn.inputBudget.charge(exchange(&shard.store.growthWork, with: 0))
     replies.sealReply(&connections, &shard)
     shard.turn.scratch.reset()
   }

@@ -149,6 +149,7 @@ extension Core {
     }
     finishAll(&place)
     shard.turn.inputBudget.charge(requests: count, pending: operations.postponed.count &- pending)
+    shard.turn.inputBudget.charge(exchange(&shard.store.growthWork, with: 0))
     shard.turn.scratch.reset()
   }
 

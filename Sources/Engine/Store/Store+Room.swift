@@ -51,10 +51,14 @@ extension Store {
   /// Counts so many bytes of other memory against the limit, as far as that leaves the reserves alone.
   mutating func charge(bytes: Int) { chargedPages = min(PageAllocator.pages(bytes), chargedPages + max(0, freePages)) }
 
+  /// What new pages add to `growthWork`. The first access to them may be a page fault.
+  static var allocationWork: Int { 2 << 10 }
+
   /// Between `minimum` and `preferred` pages within the limit, or nil.
   mutating func takePages(atLeast minimum: Int, preferring preferred: Int, for claim: Claim) -> Range<Int>? {
     guard fits(minimum, for: claim) else { return nil }
     if isTight { pages.beginPacking() }
+    growthWork += Self.allocationWork
     return pages.allocate(atLeast: minimum, preferring: fits(preferred, for: claim) ? preferred : minimum)
   }
 

@@ -139,6 +139,8 @@ package struct Store: ~Copyable {
   var tableBuilder: TableBuilder
   /// Keys that rebuilds of tables have copied since the start.
   var rebuiltKeys = 0
+  /// What growing logs, tables and indexes has cost, in the units of `TurnBudget`, until a turn is charged for it.
+  var growthWork: Int = 0
   /// Partitions whose table or index waits for compaction, by index; each is listed once.
   var compactions: [Int] = []
   /// How far `forgetCached` has come in the partitions that it hasn't finished.

@@ -78,6 +78,9 @@ struct IndexLeaf {
     sorted = count
   }
 
+  /// The cost of `dropStale`, in the units of `TurnBudget`.
+  var cleaningWork: Int { 64 + 64 * count }
+
   /// Sorts, and keeps only the entries whose tag is in the table.
   mutating func dropStale(_ table: KeyTable) {
     sort()

@@ -50,6 +50,7 @@ extension Store {
       index.pointee.leaves.append(first)
       return true
     }
+    growthWork += index.pointee.leaves[position].cleaningWork
     index.pointee.leaves[position].dropStale(p.pointee.table)
     let leaf = index.pointee.leaves[position]
     guard leaf.count >= leaf.capacity / 4 * 3 else { return true }
@@ -137,7 +138,7 @@ extension Store {
       index.pointee.compactionCursor = nil
       return nil
     }
-    let work = 64 + 64 * index.pointee.leaves[position].count
+    let work = index.pointee.leaves[position].cleaningWork
     index.pointee.leaves[position].dropStale(p.pointee.table)
     let leaf = index.pointee.leaves[position]
     guard leaf.count > 0 else {

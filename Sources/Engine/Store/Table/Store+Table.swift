@@ -109,6 +109,7 @@ extension Store {
     for index in old { free(p.pointee.table[index]) }
     p.pointee.table.replace(old, with: tableBuilder.chunks, geometry: geometry)
     rebuiltKeys += keys
+    growthWork += Self.allocationWork + 16 * keys
     return true
   }
 
