@@ -61,9 +61,11 @@ function mayHaveLargeInteger(source: string): boolean {
   return false;
 }
 
-/** The same filter for bytes, which are cheaper to read than the slice of a string. */
+/** A similar filter for bytes, which are cheaper to read than the slice of a string. It may look beyond their end. */
 function mayHaveManyDigits({ buffer, start, end }: Reply): boolean {
-  for (let at = start + 8; at < end; at += 8) if (isDigit(buffer[at]) && isDigit(buffer[at - 8])) return true;
+  for (let at = start + 15; at < end; at += 16) {
+    if (isDigit(buffer[at]) && (isDigit(buffer[at - 8]) || isDigit(buffer[at + 8]))) return true;
+  }
   return false;
 }
 

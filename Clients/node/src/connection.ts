@@ -5,6 +5,7 @@ import type { Address } from "./address";
 import { Backlog } from "./backlog";
 import { describe, KVError, RefusedError, UnavailableError } from "./errors";
 import { Health } from "./health";
+import { NodeID, readNodeID } from "./nodes";
 import { Code, Operation, Traffic } from "./operation";
 import { readU64, Reply } from "./reply";
 import { openSocket, SocketSettings, Upgrade } from "./socket";
@@ -41,7 +42,7 @@ let frame = new Writer(Buffer.allocUnsafeSlow(CHUNK));
 
 export interface Welcome {
   cluster: string;
-  node: string;
+  node: NodeID;
   nameHash: number;
 }
 
@@ -65,8 +66,7 @@ export class Connection {
   readonly health = new Health();
   isOpen = false;
   isClosed = false;
-  /** The id of the node. */
-  node = "";
+  node: NodeID | undefined = undefined;
   version = 0;
   /** Ticks since the last request. */
   idleTicks = 0;
@@ -391,7 +391,7 @@ export class Connection {
     this.keyLimit = Math.min(welcome.readUInt32LE(96), 0xffff);
     this.safeSize = Math.min(this.keyLimit, this.valueLimit, this.frameLimit - HEAD);
     const nameHash = welcome.readUInt32LE(100);
-    this.node = node.toString("hex");
+    this.node = readNodeID(node, 0);
     this.listener.onWelcome(this, { cluster: cluster.toString("hex"), node: this.node, nameHash });
   }
 

@@ -138,7 +138,7 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
   /** Records a write, so that later reads see it. */
   noteWrite(map: string, key: string, position: Position): void {
     this.learnMode(map, key, position.partition);
-    this.written.note(position, "");
+    this.written.note(position, undefined);
   }
 
   private submit(

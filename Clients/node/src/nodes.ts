@@ -4,8 +4,15 @@ import { PARTITIONS } from "./partitions";
 import { readU64 } from "./reply";
 import { padded } from "./writer";
 
+/** The id of a node. Each read compares some, which costs less for symbols than for strings. */
+export type NodeID = symbol;
+
+export function readNodeID(bytes: Buffer, at: number): NodeID {
+  return Symbol.for(bytes.toString("hex", at, at + 16));
+}
+
 export interface Member {
-  node: string;
+  node: NodeID;
   /** Undefined if it has none, or the client must not use it. */
   address: Address | undefined;
   isActive: boolean;
@@ -121,7 +128,7 @@ export class Nodes {
       const isIPv4 = ip.startsWith("00000000000000000000ffff");
       const host = isIPv4 ? ring.subarray(at + 28, at + 32).join(".") : ip.replace(/(.{4})(?!$)/g, "$1:");
       const address = ip === NO_ID ? undefined : makeAddress(host, ring.readUInt16LE(at + 32), true);
-      members.push({ node: ring.toString("hex", at, at + 16), address, isActive: ring[at + 34] === ACTIVE });
+      members.push({ node: readNodeID(ring, at), address, isActive: ring[at + 34] === ACTIVE });
     }
     this.owners = Uint16Array.from({ length: PARTITIONS }, (_, partition) => ring.readUInt16LE(at + 2 * partition));
     // Advertised addresses follow if any node has one.

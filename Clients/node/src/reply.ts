@@ -98,8 +98,8 @@ export class Reply implements Position {
     const { view, start, end } = this;
     const length = end - start;
     if (length < 4 || length > MAX_SHARED) return undefined;
-    let bits = view.getInt32(end - 4, true);
-    for (let at = start; at < end - 4; at += 4) bits |= view.getInt32(at, true);
+    let bits = view.getInt32(end - 4, true) | view.getInt32(Math.max(start, end - 8), true);
+    for (let at = start; at < end - 8; at += 8) bits |= view.getInt32(at, true) | view.getInt32(at + 4, true);
     if (bits & 0x80808080) return undefined;
     if (end > this.decodedStart + this.decoded.length) {
       const limit = start + (isKept ? SHARING * length : MAX_DECODED);

@@ -87,8 +87,14 @@ function hashUpTo3(data: DataView, at: number, length: number, seedHi: number, s
   lo ^= hi;
 }
 
+/** The words of the secret that short inputs use, combined. */
+const [FLIP_8_HI, FLIP_8_LO] = [12, 8].map((at) => word(SECRET, at) ^ word(SECRET, at + 8));
+const [FLIP_16_HI, FLIP_16_LO, FLOP_16_HI, FLOP_16_LO] = [28, 24, 44, 40].map(
+  (at) => word(SECRET, at) ^ word(SECRET, at + 8),
+);
+
 function hashUpTo8(data: DataView, at: number, length: number, seedHi: number, seedLo: number): void {
-  subtract(word(SECRET, 12) ^ word(SECRET, 20), word(SECRET, 8) ^ word(SECRET, 16), seedHi ^ swapBytes(seedLo), seedLo);
+  subtract(FLIP_8_HI, FLIP_8_LO, seedHi ^ swapBytes(seedLo), seedLo);
   const h = hi ^ word(data, at);
   const l = lo ^ word(data, at + length - 4);
   const mixedHi = h ^ ((l << 17) | (h >>> 15)) ^ ((h << 24) | (l >>> 8));
@@ -100,10 +106,10 @@ function hashUpTo8(data: DataView, at: number, length: number, seedHi: number, s
 }
 
 function hashUpTo16(data: DataView, at: number, length: number, seedHi: number, seedLo: number): void {
-  add(word(SECRET, 28) ^ word(SECRET, 36), word(SECRET, 24) ^ word(SECRET, 32), seedHi, seedLo);
+  add(FLIP_16_HI, FLIP_16_LO, seedHi, seedLo);
   const aHi = hi ^ word(data, at + 4);
   const aLo = lo ^ word(data, at);
-  subtract(word(SECRET, 44) ^ word(SECRET, 52), word(SECRET, 40) ^ word(SECRET, 48), seedHi, seedLo);
+  subtract(FLOP_16_HI, FLOP_16_LO, seedHi, seedLo);
   const bHi = hi ^ word(data, at + length - 4);
   const bLo = lo ^ word(data, at + length - 8);
   add(swapBytes(aLo), swapBytes(aHi), 0, length);
