@@ -29,3 +29,7 @@ def test_the_library_works_with_released_servers(connect, start, released):
     if version >= "0.4":
         values.configure(mode="atomic")
         assert values.configure(evict=False).mode == "atomic"
+        with Proxy(node) as proxy:
+            sessions = connect(proxy.address).map("sessions", kvd.BYTES)
+            sessions.set("large", bytes(10_000))
+            assert sessions.get("large", touch=60) == bytes(10_000) and len(session_keys(proxy)) == 1

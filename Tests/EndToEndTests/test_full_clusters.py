@@ -164,3 +164,5 @@ def test_unfinished_uploads_do_not_delay_smaller_ones(cluster):
         for number in range(40):
             stack.enter_context(nodes[0].connect()).send(request("PUT", f"/slow{number}", bytes(1 << 20))[:10_000])
         assert set(put_all(nodes[0], [f"/{number}?timeout=4s" for number in range(20)], bytes(100_000))) == {201}
+        head = b"PUT /chunked?timeout=4s HTTP/1.1\r\nHost: kvd\r\nTransfer-Encoding: chunked\r\n\r\n"
+        assert statuses(nodes[0], [head + b"10000\r\n%b\r\n" % bytes(65536) * 2 + b"0\r\n\r\n"]) == [201]

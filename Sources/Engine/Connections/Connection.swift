@@ -250,6 +250,8 @@ struct BodyState: ~Copyable {
   var started: UInt64
   /// The `timeout` of a put in milliseconds; 0 if it has none.
   var timeout: UInt32 = 0
+  /// Its part of the pages that `UploadLine` counts for chunked uploads.
+  var countedPages: Int = 0
 }
 
 /// How many bytes a body may have.

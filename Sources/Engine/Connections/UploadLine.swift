@@ -28,7 +28,8 @@ struct UploadLine {
   }
 
   fileprivate var waiting: ArraySlice<Upload> = []
-  /// The pages of the waiting uploads that have some.
+  /// The pages of all unfinished chunked uploads, and of those that wait here.
+  fileprivate var chunkedPages: Int = 0
   fileprivate var heldPages: Int = 0
   /// The connection whose wait has just ended, and whether that was by its timeout.
   fileprivate var resumed: (connection: ConnectionID, isLate: Bool)?
@@ -43,6 +44,11 @@ struct UploadLine {
 
   /// Has a connection's next value refused, after it has waited elsewhere for too long.
   mutating func refuseNext(of connection: ConnectionID) { resumed = (connection, true) }
+
+  /// Records how many pages a chunked upload has now.
+  mutating func count(pages: Int, of body: UnsafeMutablePointer<BodyState>) {
+    chunkedPages += pages - exchange(&body.pointee.countedPages, with: pages)
+  }
 
   /// When an upload stops waiting, and is stored or refused at once: the line has stood still, or is too long.
   fileprivate func endOfPatience(for upload: Upload, _ limits: Limits) -> UInt64 {
@@ -65,7 +71,8 @@ extension Connections {
     pages: Int, growth: UploadLine.Growth? = nil, ignoring ignored: Int = 0, _ shard: borrowing Shard
   ) -> Bool {
     guard shard.store.isEvicting, !shard.partitions.isEmpty, growth?.heldPages != 0 else { return false }
-    return memory.isCongested || shard.store.isCrowded(by: pages, mayGrow: growth != nil, ignoring: ignored)
+    return memory.isCongested || shard.store.isCrowded(by: pages, ignoring: ignored)
+      || growth != nil && uploads.chunkedPages - ignored > shard.store.chunkedLimit(growingTo: pages)
   }
 
   /// Whether a client's value is received on the heap, where it waits for the `bodies` pool, although it might fit.

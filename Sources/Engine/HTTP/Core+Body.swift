@@ -30,6 +30,7 @@ extension Core {
         head: head.pointee, headBytes: headBytes, staged: plan.staged, limit: plan.limit,
         remaining: head.pointee.chunked ? 0 : head.pointee.contentLength, started: monotonic))
     body.pointee.timeout = plan.timeout
+    if head.pointee.chunked { connections.uploads.count(pages: plan.staged?.pageCount ?? 0, of: body) }
     connections.memory.takeGrant(in: .bodies, for: .connection(connection.pointee.id), into: &body.pointee.reservation)
     connection.pointee.body = body
     connections.enter(connection, .body, &shard)
@@ -54,6 +55,7 @@ extension Core {
         }
         // Growing chunk by chunk could need more than has been freed. These bytes may not all be part of the value.
         try? shard.store.grow(&body.pointee.staged!, by: count, time: wall)
+        connections.uploads.count(pages: body.pointee.staged!.pageCount, of: body)
       }
       used =
         body.pointee.head.chunked
@@ -159,6 +161,7 @@ extension Core {
     _ body: UnsafeMutablePointer<BodyState>, of connection: UnsafeMutablePointer<Connection>
   ) {
     connections.memory.release(&body.pointee.reservation)
+    connections.uploads.count(pages: 0, of: body)
     body.pointee.collected.removeAll()
     if let staged = body.pointee.staged { connections.discard(staged, of: connection, &shard) }
     body.pointee.headBytes.deallocate()

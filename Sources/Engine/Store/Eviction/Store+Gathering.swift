@@ -36,11 +36,12 @@ extension Store {
 
   /// Whether uploads in progress, which cannot be evicted, leave too little for another of so many pages. The smaller
   /// it is, the more they may take, so that large and slow ones do not delay it.
-  ///
-  /// - Parameter mayGrow: whether its length is unknown. Many such uploads must leave memory for the first to finish.
-  func isCrowded(by count: Int, mayGrow: Bool, ignoring ignored: Int) -> Bool {
-    stagedPages - lentPages - ignored > max(sharePages / 8, sharePages / 4 * (mayGrow ? 1 : 3) - 16 * count)
+  func isCrowded(by count: Int, ignoring ignored: Int) -> Bool {
+    stagedPages - lentPages - ignored > max(sharePages / 8, sharePages / 4 * 3 - 16 * count)
   }
+
+  /// The same limit for the pages of chunked uploads. It is lower, since they need more memory before they can finish.
+  func chunkedLimit(growingTo count: Int) -> Int { max(sharePages / 8, sharePages / 4 - 16 * count) }
 
   /// Frees the next few of `count` pages. They count as used until `gatheredPages` is reset.
   mutating func gather(_ count: Int, time: UInt64) -> Gathering {
