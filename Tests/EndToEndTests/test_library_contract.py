@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import json
 import os
 import signal
 import threading
@@ -129,6 +130,28 @@ def test_a_first_attempt_that_arrives_after_its_retry_changes_nothing(each, op, 
             tunnel.deliver()
             stored = node.call("GET", "/v1/maps/delayed/k")
             assert (stored.status, stored.body, stored.header("kvd-ttl")) == (200, b"new", None)
+
+
+@pytest.mark.parametrize("mode", ["checked", "atomic"])
+def test_an_applied_write_is_not_refused_because_of_a_new_mode(each, mode):
+    @each
+    def _(library):
+        with running("--cores", "1") as node, Tunnel(library, node) as tunnel, behind(library, tunnel) as kv:
+            def change_mode(_):
+                assert node.call("PUT", "/v1/maps/m", json.dumps({"mode": mode})).status == 200
+                tunnel.restore()
+
+            def on_request(data):
+                if b"counter" in data:
+                    tunnel.on_request, tunnel.on_response = lambda data: data, change_mode
+                return data
+
+            assert kv.increment(map="m", key="counter", by="1") == "1"
+            tunnel.on_request = on_request
+            if mode == "checked":
+                assert kv.increment(map="m", key="counter", by="1") == "2"
+            else:
+                assert failure(kv.increment, map="m", key="counter", by="1")[0] == "unknown"
 
 
 def test_errors_have_the_code_of_the_node(each):

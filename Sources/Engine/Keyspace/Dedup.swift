@@ -47,8 +47,10 @@ struct Dedup: ~Copyable {
       found = windows?[Int(partition.rawValue)].find(key, hash(key))
     }
     guard let entry: ResultWindow.Entry = found, entry.end > now else { return nil }
-    let result = entry.fingerprint.isSame(as: request) ? entry.result : OperationResult(.keyReused)
-    return (result, entry.basis, entry.end)
+    if entry.fingerprint.isSame(as: request) { return (entry.result, entry.basis, entry.end) }
+    // A session's write has moved to another partition if its map has got another mode.
+    let hasMoved: Bool = entry.basis.partition != partition && entry.result.status.isSuccess
+    return (OperationResult(hasMoved ? .lapsed : .keyReused), entry.basis, entry.end)
   }
 
   /// Whether anything is remembered of a key, whose hash this is.

@@ -35,7 +35,10 @@ extension Core {
     var topic = JobTopic.check.withUnsafeBytes {
       self.topic(key, type: isCheck ? $0 : operation.pointee.options.pointer)
     }
-    if let problem = isCheck ? checkProblem(of: operation) : shard.formProblem(of: operation) {
+    // An earlier attempt may have been applied before the map was checked.
+    if let problem = isCheck ? checkProblem(of: operation) : shard.formProblem(of: operation),
+      knownResult(operation) == nil
+    {
       return OperationResult(problem)
     }
     if let refusal = refusalOfJob(operation) { return holdOrRefuse(refusal, operation, target) }
