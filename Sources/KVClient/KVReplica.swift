@@ -28,6 +28,8 @@ public final class KVReplica<Value: Codable & Sendable>: Sendable {
   public subscript(key: String) -> Value? { copy.values.withLock { $0[Array(key.utf8)] } }
 
   /// All keys and values of this moment. They are copied for each call.
+  ///
+  /// Of keys that differ only in their Unicode normalization it has one, since Swift considers them equal.
   public var dictionary: [String: Value] { copy.values.withLock { $0 }.dictionary }
 
   /// Whether changes may be missing: some keys have no reachable owner, the client is closed, or no reply has confirmed

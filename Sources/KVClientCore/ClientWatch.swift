@@ -31,7 +31,8 @@ package struct ClientWatch: Sendable {
     var isGone = false
     /// When it is to say how far its logs are. The removals behind that are soon forgotten.
     var placesAt: UInt64 = 0
-    /// When the wait of its last request ends.
+    /// When its last request was made, and when the wait of that ends.
+    var askedAt: UInt64 = 0
     var waitEnd: UInt64 = 0
     /// When it last had no more changes.
     var currentAt: UInt64 = 0
@@ -102,7 +103,7 @@ package struct ClientWatch: Sendable {
       let isLate: Bool = now > sources[number].currentAt + UInt64(wait)
       let wait: UInt32 = wantsPlaces || isLate && sources[number].isWhole ? 0 : wait
       questions.append((number, try question(number, wantsPlaces: wantsPlaces, wait: wait)))
-      sources[number].waitEnd = now + UInt64(wait)
+      (sources[number].askedAt, sources[number].waitEnd) = (now, now + UInt64(wait))
       sources[number].isAsked = true
       if wantsPlaces || !sources[number].isWhole { sources[number].placesAt = now + UInt64(Self.patience) }
     }
@@ -133,6 +134,9 @@ package struct ClientWatch: Sendable {
 
   // MARK: - Answers
 
+  /// Milliseconds after the end of its wait from which a reply may have been lying unread.
+  private static var maximumDelay: UInt64 { 250 }
+
   /// Takes a source's answer.
   package mutating func take(_ answer: ClientAnswer, from number: Int, now: UInt64) -> News {
     sources[number].isAsked = false
@@ -153,7 +157,10 @@ package struct ClientWatch: Sendable {
         return .changes([])
       }
       // A reply that is read after a pause of this process is as old as its request.
-      if page.isWhole { sources[number].currentAt = min(now, sources[number].waitEnd) }
+      let isLate: Bool = now > sources[number].waitEnd + Self.maximumDelay
+      if page.isWhole {
+        sources[number].currentAt = isLate ? sources[number].askedAt : min(now, sources[number].waitEnd)
+      }
       return take(page, UnsafeRawBufferPointer(rebasing: bytes[min(page.recordsStart, bytes.count)...]), from: number)
     }
   }

@@ -61,7 +61,7 @@ import Wire
     #expect(watch.currentAt == 10)
     _ = try watch.questions(now: 20)
     _ = watch.take(answer(0..<0, feed: 1), from: source, now: 60_000)
-    #expect(watch.currentAt == 20 + UInt64(ClientWatch.patience))
+    #expect(watch.currentAt == 20)
     let next: ClientOperation = try watch.questions(now: 60_000)[0].operation
     #expect(next.bytes.withUnsafeBytes { OperationView($0.baseAddress!).concern?.timeout } == 0)
   }
