@@ -1,6 +1,7 @@
 """The Python library under faults, and with threads, tasks and forks."""
 
 import asyncio
+import itertools
 import os
 import re
 import signal
@@ -408,3 +409,18 @@ def test_the_timeout_of_a_lock_also_applies_to_a_silent_node(connect, proxy, spa
     proxy.on_request = lambda data: b""
     attempt = background(connect(proxy.address, timeout=600).map(space).lock("door").acquire, timeout=0.1)
     assert isinstance(attempt.exception(20), kvd.UnavailableError)
+
+
+def test_a_call_outlasts_a_load_balancer_that_keeps_choosing_a_silent_node(connect, proxy, space):
+    values, attempts = connect(proxy.address, discover=False).map(space), itertools.count(1)
+    values.set("counter", 1)
+    proxy.on_request = lambda data: b"" if b"counter" in data and next(attempts) <= 5 else data
+    assert values.increment("counter") == 2
+
+
+def test_an_unanswered_read_with_touch_has_an_unknown_outcome(connect, proxy, space):
+    values = connect(proxy.address, discover=False).map(space)
+    values.set("session", 1)
+    proxy.on_response = lambda data: b""
+    with pytest.raises(kvd.UnknownOutcomeError):
+        values.get("session", touch=60, timeout=0.5)

@@ -268,7 +268,7 @@ class BlockingRuntime:
         connection = None
         count = 0
         try:
-            connection = self._borrow(first.address, began) or self._connect(first.address, first.deadline)
+            connection = self._borrow(first.address, began) or self._connect(first.address, silence, first.deadline)
             if scope:
                 scope.add(connection)
             connection.parser.expects_stream = first.is_stream
@@ -361,7 +361,7 @@ class BlockingRuntime:
             self._close_idle(now - MAX_IDLE)
         return True
 
-    def _connect(self, address: Address, deadline: float) -> Connection:
+    def _connect(self, address: Address, silence: float, deadline: float) -> Connection:
         core = self._core
         if core.is_closed:
             raise ProtocolError("The client is closed.")
@@ -372,7 +372,7 @@ class BlockingRuntime:
             if core.tls:
                 connection.start_tls(core.tls, core.server_name(address.host, address.is_configured), deadline)
             connection.send(address.greeting, address.connect_timeout, deadline)
-            while not (responses := connection.receive(address.connect_timeout, deadline)):
+            while not (responses := connection.receive(address.greeting_timeout(silence), deadline)):
                 pass
             if reason := core.cluster.admit(address, host, responses[0]):
                 raise ProtocolError(reason)

@@ -94,6 +94,10 @@ class Address:
     def connect_timeout(self) -> float:
         return min(max(1, self.failures - 3), 4) if self.is_configured else 1
 
+    def greeting_timeout(self, silence: float) -> float:
+        """An HTTP proxy chooses a node for the greeting too. It gets no more than the `silence` of the request."""
+        return min(self.connect_timeout, silence) if self.is_http_proxy else self.connect_timeout
+
     @property
     def is_exhausted(self) -> bool:
         return self.failures >= (1 if self.is_direct else FAILURES_BEFORE_LEARNED)
@@ -207,7 +211,9 @@ class Cluster:
         if began < address.failed_at and (weight == 1 or address.is_exhausted):
             return
         now = monotonic()
-        if reason == TIMED_OUT and now < began + PROOF_OF_FAILURE:
+        # An HTTP proxy that has served other requests meanwhile works, and so do its other connections.
+        is_served = address.is_http_proxy and address.succeeded_at > began
+        if reason == TIMED_OUT and (is_served or now < began + PROOF_OF_FAILURE):
             address.is_suspect |= address.succeeded_at < began
             return
         logger.info("Connection to %s failed: %s", address.name, reason)

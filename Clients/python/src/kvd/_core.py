@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from time import monotonic
 from typing import TypeVar
 
-from ._call import Call, Kind, check_repetition, is_retryable
+from ._call import FIRST_ATTEMPT, Call, Kind, check_repetition, is_retryable
 from ._cluster import CURRENT_VERSION, TIMED_RESULTS_VERSION, Address, Cluster, is_ip_address
 from ._effects import Failure, Op, Request, Runtime, Sleep, backoff
 from ._errors import ClosedError, KVError, UnavailableError, UnknownOutcomeError, with_code
@@ -27,6 +27,9 @@ T = TypeVar("T")
 # A node that stays silent for this much longer than it may counts as failed. Unlike a check on a second connection,
 # this works behind a load balancer.
 GRACE = 1.0
+# A load balancer may choose a silent node again. So many retries of a short call wait only so long, with as much grace.
+QUICK_RETRIES = 8
+QUICK_WAIT = 0.2
 # An attempt gets another second for each of these bytes in its body.
 BYTES_PER_SECOND = 8 << 20
 # After each attempt without a response, the node may be silent for another second for each of these bytes. Buffers hide
@@ -46,12 +49,28 @@ class Attempts:
     """What a call has learned from the attempts that have failed."""
 
     def __init__(self) -> None:
-        self.count = self.refusals = self.cut_off_responses = 0
+        self.count = self.refusals = self.cut_off_responses = self.quick_retries = 0
         self.may_be_applied = False
         self.reason = ""
         self.code = UnavailableError.code
         # The response of a cut-off node, which is returned unless a better one arrives.
         self.stale: Response | None = None
+
+    def next_limits(self, call: Call, address: Address, was_silent: bool, wait: float, grace: float
+                    ) -> tuple[float, float]:
+        """Returns the wait and the grace that follow an attempt which has used up its time."""
+        kind = call.kind
+        is_short = kind.wait == FIRST_ATTEMPT and not call.waits_until and len(call.body) <= MAX_GROUPED_BYTES
+        if is_short and kind.has_timeout and call.is_repeatable and not address.is_direct \
+                and self.quick_retries < QUICK_RETRIES:
+            self.quick_retries += 1
+            return QUICK_WAIT, QUICK_WAIT
+        if not was_silent:
+            return wait * 2, grace
+        # A live node responds within `timeout`, so silence is at first no reason to give the next one more time.
+        if not kind.has_timeout or self.count > 3:
+            wait *= 2
+        return max(wait, kind.wait), max(grace, GRACE) + len(call.body) / SLOW_BYTES_PER_SECOND
 
 
 class Core:
@@ -248,8 +267,6 @@ class Core:
                 began = max(began, min(now, call.waits_until))
             if isinstance(result, Failure):
                 failed = self._note_failure(call, address, result, failed or Attempts())
-                if now - began >= limit:
-                    grace += len(call.body) / SLOW_BYTES_PER_SECOND
             elif call.waits_until and result.needs_upgrade:
                 return result
             elif (result.status >= 400 or not result.tag) and is_retryable(result, kind.expected):
@@ -270,9 +287,8 @@ class Core:
                 return result
             if failed.stale and failed.stale is not result or failed.may_be_applied and not call.is_repeatable:
                 break
-            # A live node responds within `timeout`, so silence is no reason to give the next one more time.
-            if now - began >= limit and (not kind.has_timeout or isinstance(result, Response) or failed.count > 3):
-                wait *= 2
+            if now - began >= limit:
+                wait, grace = failed.next_limits(call, address, isinstance(result, Failure), wait, grace)
             now = yield from self._pause(call, failed)
             is_avoided = failed.stale or failed.refusals and failed.refusals % 2 == 0
             address = cluster.alternative(address) if is_avoided else cluster.current

@@ -29,8 +29,6 @@ MAX_KNOWN_MAPS = 4096
 
 _LOCAL_READ = Kind("read", is_grouped=True)
 _CONSISTENT_READ = Kind("consistent read", is_grouped=True)
-# It is retried even without an idempotency key.
-_TOUCHING_READ = Kind("write", is_grouped=True)
 _WRITE = Kind("write", is_write=True, is_grouped=True)
 # Responses are in order, so writes that wait for the disk are pipelined only with each other.
 _WRITES: dict[Concern | None, Kind] = {
@@ -202,10 +200,10 @@ class KeyOperations(Generic[V]):
         return self._read_and_touch(key, "&touch=" + format_duration(touch), self._core.deadline(timeout))
 
     def _read_and_touch(self, key: str, query: str, deadline: float) -> Op[Response]:
-        # Nodes before 0.5.0 would keep a copy of the value for each idempotency key.
+        # Nodes before 0.5.0 would keep a copy of the value for each idempotency key. It is retried without one too.
         is_old = yield from self._is_old(deadline)
-        call = self._call(_TOUCHING_READ, "GET", key, query, deadline)
-        if is_old:
+        call = self._call(_WRITE, "GET", key, query, deadline)
+        if is_old or not self._core.is_idempotent:
             return (yield from self._write(key, call, self._core.call(call)))
         return (yield from self._write_for_value(key, call))
 

@@ -101,6 +101,9 @@ class Connection(asyncio.BufferedProtocol):
                         raise
             self.transport, self.greeting = transport, loop.create_future()
             transport.write(address.greeting)
+            if self.calls:
+                self.active_at, self.silence = monotonic(), address.greeting_timeout(self.calls[0][0].silence)
+                self.pool.check_at(self.active_at + self.silence)
             if reason := core.cluster.admit(address, host, await self.greeting):
                 raise ProtocolError(reason)
         except Exception as error:
