@@ -238,7 +238,9 @@ export class Pool implements ConnectionListener {
   private dialSeed(): void {
     const now = performance.now();
     if (now < this.seedDue) return;
-    if (now >= this.moveDue && this.seedFailures === 0) this.nodes.shuffle();
+    // A client that needs a node tries all seeds in turn. One that has a working node only spreads the load.
+    const isSearching = this.seedFailures > 0 && (!this.home || this.home.health.isCutOff);
+    if (now >= this.moveDue && !isSearching) this.nodes.shuffle();
     this.seedDue = now + HEDGE_DELAY;
     const connection = this.dial(this.nodes.nextSeed());
     if (connection) this.candidates.add(connection);
