@@ -93,7 +93,7 @@ def test_a_python_worker_gets_the_json_values_that_node_sends(lone, space):
 @pytest.mark.parametrize("flags", [[], ["--jitless"]], ids=["vectors", "portable"])
 def test_its_xxh3_agrees_with_the_reference(flags):
     generator = random.Random(1)
-    cases = [(data, seed) for length in [*range(320), 1023, 1024, 1025, 2048, 2049, 16_384, 16_385, 70_001]
+    cases = [(data, seed) for length in [*range(320), 1023, 1024, 1025, 2048, 2049, 32_768, 32_769, 33_792, 70_001]
              for data, seed in [(generator.randbytes(length), generator.getrandbits(64)),
                                 (b"\xff" * length, 2**64 - 1), (bytes(length), 0)]]
     done = run_node(*flags, "-e", """

@@ -4,7 +4,7 @@
 import { Buffer } from "node:buffer";
 import type { Position } from "./operation";
 import type { Revision } from "./options";
-import { partitionAt } from "./partitions";
+import { partitionAt, PARTITIONS } from "./partitions";
 import { EMPTY, padded, viewOf } from "./writer";
 
 /** Values up to this length are decoded together with their neighbours. */
@@ -15,6 +15,8 @@ const SHARING = 12;
 const MAX_DECODED = 8 << 10;
 /** Binary values of one frame share memory of up to this size. */
 const MAX_ARENA = 64 << 10;
+/** By partition, how its revisions start. Epochs rarely change, and formatting three numbers is slow. */
+const revisionPrefixes = new Array<{ epoch: number; text: string } | undefined>(PARTITIONS).fill(undefined);
 
 /** The result of an operation. The object and its buffer are reused, so it is only valid during the callback. */
 export class Reply implements Position {
@@ -83,7 +85,10 @@ export class Reply implements Position {
   }
 
   get revision(): Revision {
-    return `${this.partition}-${this.epoch}-${this.offset}`;
+    const { partition, epoch } = this;
+    let prefix = revisionPrefixes[partition];
+    if (prefix?.epoch !== epoch) prefix = revisionPrefixes[partition] = { epoch, text: `${partition}-${epoch}-` };
+    return prefix.text + this.offset;
   }
 
   text(): string {

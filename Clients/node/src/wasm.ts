@@ -54,6 +54,8 @@ export const i64x2 = {
   multiplyLowWords: vector(0xde),
 };
 
+export const call = (index: number, ...operands: Code[]): Code => instruction(0x10, index)(...operands);
+
 export function loopWhile(condition: Code, body: Code[]): Code {
   const [LOOP, IF, BRANCH] = [0x03, 0x04, 0x0c];
   return [LOOP, Type.none, ...condition, IF, Type.none, ...body.flat(), BRANCH, 1, END, END];

@@ -4,7 +4,7 @@
 // leave their result in `hi` and `lo`.
 
 import {
-  Accumulator, INPUT, INPUT_SIZE, KEYS, PRIME32, SCRAMBLE_KEY, STRIPE, SUMS, vectorAccumulator,
+  Accumulator, BLOCK, INPUT, INPUT_SIZE, KEYS, PRIME32, SCRAMBLE_KEY, STRIPE, SUMS, vectorAccumulator,
 } from "./accumulator";
 
 /** The result of the last call of `xxh3`: its low half, then its high half. */
@@ -26,7 +26,6 @@ const INITIAL_SUMS = Int32Array.of(
   0x85ebca77, 0xc2b2ae63, 0, 0x85ebca77, 0x27d4eb2f, 0x165667c5, 0, 0x9e3779b1,
 );
 const CARRY = 2 ** -32;
-const BLOCK = 16 * STRIPE;
 const accumulator = vectorAccumulator() ?? portableAccumulator();
 const memory = new DataView(accumulator.memory);
 const memoryBytes = new Uint8Array(accumulator.memory);
@@ -163,12 +162,15 @@ function portableAccumulator(): Accumulator {
         }
       }
     },
-    scramble() {
-      for (let i = 0; i < STRIPE; i += 8) {
-        const high = word(memory, SUMS + i + 4);
-        const low = word(memory, SUMS + i) ^ (high >>> 15);
-        multiply(high ^ word(memory, SCRAMBLE_KEY + i + 4), low ^ word(memory, SCRAMBLE_KEY + i), 0, PRIME32 | 0);
-        store(SUMS + i, hi, lo);
+    accumulateBlocks(at, end) {
+      for (; at < end; at += BLOCK) {
+        this.accumulate(at, at + BLOCK, KEYS);
+        for (let i = 0; i < STRIPE; i += 8) {
+          const high = word(memory, SUMS + i + 4);
+          const low = word(memory, SUMS + i) ^ (high >>> 15);
+          multiply(high ^ word(memory, SCRAMBLE_KEY + i + 4), low ^ word(memory, SCRAMBLE_KEY + i), 0, PRIME32 | 0);
+          store(SUMS + i, hi, lo);
+        }
       }
     },
   };
@@ -181,14 +183,13 @@ function hashLong(data: DataView, start: number, length: number, seedHi: number,
     store(KEYS + at, hi, lo);
   }
   for (let i = 0; i < 16; i += 2) store(SUMS + 4 * i, INITIAL_SUMS[i], INITIAL_SUMS[i + 1]);
-  for (let at = 0; at < length; at += BLOCK) {
+  for (let at = 0; at < length; at += INPUT_SIZE) {
     const rest = length - at;
-    const block = INPUT + (at % INPUT_SIZE);
-    if (block === INPUT) {
-      memoryBytes.set(new Uint8Array(data.buffer, data.byteOffset + start + at, Math.min(INPUT_SIZE, rest)), INPUT);
-    }
-    accumulator.accumulate(block, block + Math.min(BLOCK, (rest - 1) & -STRIPE), KEYS);
-    if (rest > BLOCK) accumulator.scramble();
+    memoryBytes.set(new Uint8Array(data.buffer, data.byteOffset + start + at, Math.min(INPUT_SIZE, rest)), INPUT);
+    // The block with the input's last byte is never whole.
+    const blocksEnd = INPUT + Math.min(INPUT_SIZE, (rest - 1) & -BLOCK);
+    accumulator.accumulateBlocks(INPUT, blocksEnd);
+    if (rest <= INPUT_SIZE) accumulator.accumulate(blocksEnd, INPUT + ((rest - 1) & -STRIPE), KEYS);
   }
   // The last stripe ends with the input, and may overlap the one before it.
   for (let i = 0; i < STRIPE; i += 4) memory.setInt32(INPUT + i, word(data, start + length - STRIPE + i), true);
