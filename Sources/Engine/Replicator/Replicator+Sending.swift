@@ -122,7 +122,9 @@ extension Replicator {
           continue
         }
         if nearest == nil { nearest = state.nearest(part) }
-        let isFirst = nearest! < 0 || nearest! == index || isRare(slot, &shard)
+        // A learner joins the synced set when it has acknowledged the last record, so it must not get that late.
+        let isLearner: Bool = !owner.pointee.synced.contains(follower.slot)
+        let isFirst = nearest! < 0 || nearest! == index || isLearner || isRare(slot, &shard)
         let isLeft = sendRecords(
           part, id, epoch, stream, index, slot, from: from, last: last, &read, isUrgent: true, isFirst: isFirst, &shard)
         if isLeft {
