@@ -27,7 +27,8 @@ T = TypeVar("T")
 # A node that stays silent for this much longer than it may counts as failed. Unlike a check on a second connection,
 # this works behind a load balancer.
 GRACE = 1.0
-# A load balancer may choose a silent node again. So many retries of a short call wait only so long, with as much grace.
+# A load balancer may choose a silent node again, so the first retries of a short call use a short timeout.
+# These are the number of such retries, and the seconds of both their wait and their grace.
 QUICK_RETRIES = 8
 QUICK_WAIT = 0.2
 # An attempt gets another second for each of these bytes in its body.
