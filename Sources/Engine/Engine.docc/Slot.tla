@@ -38,9 +38,9 @@ LostBefore == Greatest(cfg.lost)
 Life(ep) == {e \in cfg.lost : e <= ep}
 
 \* rem, add, nrf: the pending resize. suc, asked: the pending handover. held: what each member has acknowledged.
-\* base: the last offset that the predecessor may still confirm.
+\* base: the last offset that the predecessor may still confirm. end: what the new set has yet to reach, or 0.
 On(c, held, base) == [ep |-> c.ep, ver |-> c.ver, S |-> c.S, E |-> c.E, rf |-> c.rf, rem |-> {}, add |-> {}, nrf |-> 0,
-                      suc |-> 0, asked |-> FALSE, base |-> base,
+                      suc |-> 0, asked |-> FALSE, base |-> base, end |-> 0,
                       held |-> [q \in Nodes |-> IF q \in c.S THEN held[q] ELSE 0]]
 Off == [ep |-> 0, ver |-> 0]
 None == [ep |-> 0]
@@ -106,17 +106,26 @@ Resized(new, wanted, least) ==
                  !.safe = @ \/ (cfg.floor = 2 /\ Size(new) >= 2 /\ dead = {})]
 Ask(p, new) == /\ role' = [role EXCEPT ![p] = new]
                /\ UNCHANGED <<cfg, log, prom, knows, cand, hand, told, seen, dead, ops, acked, rest>>
+\* A resize applies to writes at once. It is requested when the new set has what was confirmed before.
 AskShrink(p, q) ==
   LET granted == IF Rule("GrantRule") THEN {t[2] : t \in {u \in told : u[3][1] = role[p].ep}} ELSE {}
-      most == Greatest({Committed(p), role[p].base} \cup granted) IN
-  /\ q \in role[p].S /\ (Rule("ShrinkRule") => \A r \in role[p].S \ {q} : Has(p, r, most))
-  /\ \E n \in {role[p].rf, role[p].rf - 1} \cap Factors : Ask(p, [role[p] EXCEPT !.rem = {q}, !.nrf = n])
-AskExpand(p, q) == /\ q \notin role[p].S /\ Follows(q, p) /\ prom[q] = role[p].ep /\ log[q] = log[p]
+      most == Greatest({Committed(p), role[p].base} \cup granted)
+      end == IF Rule("ShrinkRule") /\ \E r \in role[p].S \ {q} : ~Has(p, r, most) THEN most ELSE 0 IN
+  /\ q \in role[p].S
+  /\ \E n \in {role[p].rf, role[p].rf - 1} \cap Factors : Ask(p, [role[p] EXCEPT !.rem = {q}, !.nrf = n, !.end = end])
+AskExpand(p, q) == /\ q \notin role[p].S /\ Follows(q, p) /\ prom[q] = role[p].ep /\ Common(p, q) = Len(log[q])
                    /\ \E n \in {role[p].rf, role[p].rf + 1} \cap Factors :
-                      n > Size(role[p].S) /\ Ask(p, [role[p] EXCEPT !.add = {q}, !.nrf = n, !.held[q] = Len(log[p])])
+                      /\ n > Size(role[p].S)
+                      /\ Ask(p, [role[p] EXCEPT !.add = {q}, !.nrf = n, !.held[q] = Len(log[q]),
+                                                !.end = IF log[q] = log[p] THEN 0 ELSE Len(log[p])])
+SendResize(p) == LET copies == IF role[p].add = {} THEN NextS(p) ELSE role[p].add IN
+                 /\ Rule("CatchUpRule") => \A q \in copies : Has(p, q, role[p].end)
+                 /\ Ask(p, [role[p] EXCEPT !.end = 0])
+DropResize(p) == Ask(p, [role[p] EXCEPT !.rem = {}, !.add = {}, !.nrf = 0, !.end = 0,
+                                        !.held = [q \in Nodes |-> IF q \in role[p].S THEN @[q] ELSE 0]])
 AskLower(p) == /\ Size(role[p].S) < role[p].rf /\ role[p].rf - 1 \in Factors
                /\ Ask(p, [role[p] EXCEPT !.nrf = role[p].rf - 1])
-CommitIsr(p) == /\ role[p].nrf > 0 /\ role[p].ver = cfg.ver
+CommitIsr(p) == /\ role[p].nrf > 0 /\ role[p].end = 0 /\ role[p].ver = cfg.ver
                 /\ cfg' = Resized(NextS(p), role[p].nrf, Min(cfg.rf, cfg.floor))
                 /\ UNCHANGED <<log, prom, role, knows, cand, hand, told, seen, dead, ops, acked, rest>>
 Learn(p) == cfg.ep = role[p].ep /\ cfg.ver # role[p].ver /\ Ask(p, On(cfg, role[p].held, role[p].base))
@@ -220,6 +229,7 @@ Next == \/ SetFloor \/ Detach \/ Rewind
            \/ /\ "resize" \in Features /\ Idle(p) /\ role[p].ver = cfg.ver
               /\ cfg.ep < MaxEp \/ Size(cfg.S) < Wq(cfg.rf)
               /\ AskLower(p) \/ \E q \in Nodes \ {p} : AskShrink(p, q) \/ AskExpand(p, q)
+           \/ role[p].end > 0 /\ (SendResize(p) \/ DropResize(p))
            \/ role[p].suc # 0 /\ role[p].nrf = 0 /\ (AskHand(p) \/ GiveUp(p) \/ AskCancel(p))
         \/ \E t \in told : AckAt(t)
         \/ \E h \in hand : CommitHand(h)

@@ -62,6 +62,8 @@ package struct Follower: Equatable, Sendable {
   var nextResult: SavedCursor = SavedCursor()
   /// The end of the owner's log when the follower last started with an empty one on this connection.
   var copyEnd = Offset.none
+  /// If `isKeptUp`: the record that it must have acknowledged before a resize waits for it.
+  var catchUpEnd: Offset = .none
   /// The most live data, in KiB, that the partition has had while this follower lacked memory for it.
   var refusedSize: UInt32 = 0
 
@@ -71,6 +73,9 @@ package struct Follower: Equatable, Sendable {
   }
 
   mutating func noteProgress(_ now: UInt64) { (progressAt, wasAskedAgain) = (now, false) }
+
+  /// Notes that the follower was sent the whole log for the first time in this stream.
+  mutating func didSendAll() { (isKeptUp, catchUpEnd) = (true, next.previous) }
 
   @inline(__always)
   mutating func didSend(upTo offset: Offset, now: UInt64) {

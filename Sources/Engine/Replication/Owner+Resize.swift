@@ -51,7 +51,7 @@ extension Owner {
   /// How long a member of S may have something to take and take nothing, before it is removed (nanoseconds). It stays
   /// where the others are too few for a majority: the owner may be the one that is cut off.
   static let stuckAfter: UInt64 = 3_000_000_000
-  /// How long a hand-over may keep writes waiting before it is given up.
+  /// How long a hand-over, or the preparation of a resize, may keep writes waiting before it is given up.
   static let handOverPatience: UInt64 = 500_000_000
   /// How long a candidate waits for members that aren't needed.
   static let candidatePatience: UInt64 = 200_000_000
@@ -61,6 +61,7 @@ extension Owner {
     guard isActive else { return activation(around, last: last, now: now) }
     awaitsHandOver = false
     if pending == nil, successor == nil { plan(around, last: last, now: now) }
+    if preparation != nil, !finishPreparation(last: last, now: now) { return nil }
     if let pending {
       var set = synced.filter { $0 != pending.removed }
       if let added = pending.added { set.append(added) }
@@ -82,6 +83,24 @@ extension Owner {
     }
     self.successor = nil
     return nil
+  }
+
+  /// Returns whether the new set now has the records that were confirmed before the resize began ★ (Slot.tla:
+  /// `SendResize`). If a copy fails or is too slow, the old set applies again (`DropResize`), and that copy must catch
+  /// up before the next attempt.
+  private mutating func finishPreparation(last: Offset, now: UInt64) -> Bool {
+    let (end, since): (Offset, UInt64) = preparation!
+    let copies: SlotList = pending!.added.map { [$0] } ?? synced.filter { $0 != pending!.removed }
+    let lagging: SlotList = copies.filter { held(by: $0, last: last) < end }
+    if lagging.isEmpty {
+      preparation = nil
+    } else if now >= since + Owner.handOverPatience || !lagging.allSatisfy(keepsUp) {
+      for index in followers.indices where lagging.contains(followers[index].slot) {
+        followers[index].catchUpEnd = last
+      }
+      (preparation, pending) = (nil, nil)
+    }
+    return lagging.isEmpty
   }
 
   /// A planted bug.
@@ -144,10 +163,10 @@ extension Owner {
     let wanted = around.replicas.filter { around.isActive($0) }
     // Of several that are gone or don't get on one may have to stay until another one, which has less, is removed.
     let gone = synced.filter { $0 != slot && !around.isUp($0) }
-    for member in gone where pending == nil { shrink(member, around, last: last) }
+    for member in gone where pending == nil { shrink(member, around, last: last, now: now) }
     if !gone.isEmpty { return }
     let late = synced.filter { isStuck($0, last: last, now: now) }
-    for member in late where pending == nil { shrink(member, around, last: last, keepsFactor: true) }
+    for member in late where pending == nil { shrink(member, around, last: last, now: now, keepsFactor: true) }
     if !late.isEmpty { return }
     // Any copy may restore the write quorum, even a leaver's. An eligible one does so soonest.
     func mayJoin(_ copy: MemberSlot) -> Bool {
@@ -155,17 +174,17 @@ extension Owner {
     }
     let leavers: SlotList = synced.count == 1 ? around.replicas.filter { !around.isActive($0) } : []
     if let ready = around.eligible.first(where: mayJoin) ?? leavers.first(where: mayJoin) {
-      return expand(ready, around)
+      return expand(ready, around, last: last, now: now)
     }
     let steps = MoveSteps(self, wanted: wanted, around)
     if let ready = steps.addition(among: wanted.filter { !synced.contains($0) && isReady($0, last: last) }) {
       // The factor must not be less than the members of S.
       if synced.count > Int(replicationFactor), let surplus = steps.surplus {
-        return release(surplus, around, last: last)
+        return release(surplus, around, last: last, now: now)
       }
-      if steps.isSafe(adding: ready) { return expand(ready, around) }
-      if let surplus = steps.surplus(makingRoomFor: ready) { return release(surplus, around, last: last) }
-      if !steps.hasSafeAddition { expand(ready, around) }
+      if steps.isSafe(adding: ready) { return expand(ready, around, last: last, now: now) }
+      if let surplus = steps.surplus(makingRoomFor: ready) { return release(surplus, around, last: last, now: now) }
+      if !steps.hasSafeAddition { expand(ready, around, last: last, now: now) }
       return
     }
     let isComplete = wanted.allSatisfy { synced.contains($0) } && !wanted.isEmpty
@@ -174,7 +193,7 @@ extension Owner {
     if isComplete, synced.count > Int(around.replicationFactor), let surplus = steps.surplus,
       steps.isSafe(removing: surplus) || wanted.contains(slot)
     {
-      return release(surplus, around, last: last)
+      return release(surplus, around, last: last, now: now)
     }
     if replicationFactor > around.replicationFactor, synced.count < Int(replicationFactor) {
       // With the same S a lower factor asks for no more holders, and a fence for no fewer promises.
@@ -183,7 +202,7 @@ extension Owner {
     }
     var next: MemberSlot? = isComplete ? wanted.first : nil
     if !isComplete, let leaver: MemberSlot = dispensableLeaver(wanted: wanted, around) {
-      guard leaver == slot else { return release(leaver, around, last: last) }
+      guard leaver == slot else { return release(leaver, around, last: last, now: now) }
       next = synced.first(where: around.isActive)
     }
     if let next, next != slot, let index = index(of: next),
@@ -204,15 +223,21 @@ extension Owner {
   }
 
   /// Removes a healthy member, unless synced writes still need its disk.
-  private mutating func release(_ surplus: MemberSlot, _ around: Surroundings, last: Offset) {
+  private mutating func release(_ surplus: MemberSlot, _ around: Surroundings, last: Offset, now: UInt64) {
     guard around.disks?.canContinue(with: synced.filter { $0 != surplus }) != false else { return }
-    shrink(surplus, around, last: last)
+    shrink(surplus, around, last: last, now: now)
   }
 
-  /// Whether a learner has everything, just now (Slot.tla: `AskExpand`).
+  /// Whether a follower lacks at most the records that were written after it had been sent the whole log.
+  private func keepsUp(_ slot: MemberSlot) -> Bool {
+    guard let index = index(of: slot), followers[index].phase == .streaming else { return false }
+    return followers[index].isKeptUp && followers[index].acked >= followers[index].catchUpEnd
+  }
+
+  /// Whether a learner has everything, or keeps up with the writes.
   private func isReady(_ slot: MemberSlot, last: Offset) -> Bool {
     guard let index = index(of: slot) else { return false }
-    return followers[index].phase == .streaming && followers[index].acked == last
+    return followers[index].phase == .streaming && followers[index].acked == last || keepsUp(slot)
   }
 
   private func isStuck(_ slot: MemberSlot, last: Offset, now: UInt64) -> Bool {
@@ -224,15 +249,18 @@ extension Owner {
     return synced.count > WriteConcern.majority.nodes(copies: Int(replicationFactor))
   }
 
-  /// Asks to remove `gone` from S if all others hold everything acknowledged ★ (Slot.tla: `AskShrink`); from then on
-  /// its word doesn't count.
-  private mutating func shrink(_ gone: MemberSlot, _ around: Surroundings, last: Offset, keepsFactor: Bool = false) {
-    let mayGo = synced.allSatisfy { $0 == gone || held(by: $0, last: last) >= acknowledged }
+  /// Starts to remove `gone` from S. Its acknowledgements no longer count ★ (Slot.tla: `AskShrink`), so the others only
+  /// have to reach what is acknowledged now.
+  private mutating func shrink(
+    _ gone: MemberSlot, _ around: Surroundings, last: Offset, now: UInt64, keepsFactor: Bool = false
+  ) {
+    var end: Offset = acknowledged
     #if DEBUG
-      guard mayGo || mutation == .shrinksEarly else { return }
-    #else
-      guard mayGo else { return }
+      if mutation == .shrinksEarly { end = .none }
     #endif
+    guard synced.allSatisfy({ $0 == gone || held(by: $0, last: last) >= end || around.isUp($0) && keepsUp($0) })
+    else { return }
+    preparation = (end, now)
     pending = PendingResize(
       removed: gone, added: nil, replicationFactor: keepsFactor ? replicationFactor : shrunkFactor(around))
   }
@@ -248,11 +276,12 @@ extension Owner {
     return grows && replicationFactor < 255 ? replicationFactor + 1 : replicationFactor
   }
 
-  /// Asks to add a learner that holds the whole log. It counts when that is committed; until then a write must satisfy
-  /// the old pair of set and factor and the new one ★ (Slot.tla: `AskExpand`).
-  private mutating func expand(_ ready: MemberSlot, _ around: Surroundings) {
+  /// Starts to add a learner. Until that is committed, a write must satisfy the old pair of set and factor and the new
+  /// one ★ (Slot.tla: `AskExpand`). So the learner only has to reach the present end of the log.
+  private mutating func expand(_ ready: MemberSlot, _ around: Surroundings, last: Offset, now: UInt64) {
     let factor = expandedFactor(around)
     guard Int(factor) > synced.count, !synced.isFull else { return }
     pending = PendingResize(removed: nil, added: ready, replicationFactor: factor)
+    preparation = (last, now)
   }
 }

@@ -31,7 +31,7 @@ package struct Owner: Sendable {
   /// Reads that wait: see `Owner+Reads`. The last round that was begun, and whether it hasn't gone out yet.
   package internal(set) var readers: [Reader] = []
   var round: UInt64 = 0
-  /// The change of S that it asked for and of which it doesn't know whether it was made.
+  /// The change of S that it prepares, or has asked for without knowing whether it was made.
   package internal(set) var pending: PendingResize?
   #if DEBUG
     /// A planted bug, for tests of the checkers.
@@ -46,6 +46,9 @@ package struct Owner: Sendable {
 
   // MARK: What is needed less often
 
+  /// Set while `pending` applies to writes, but cannot be requested until the new set has the record `end`. The end is
+  /// fixed, so a resize also finishes in a partition that is written all the time.
+  var preparation: (end: Offset, since: UInt64)?
   var successorSince: UInt64 = 0
   /// That was asked for: it may be granted any time until the entry has another version, whatever is asked for later.
   var hasAskedForSuccessor = false
@@ -108,6 +111,7 @@ package struct Owner: Sendable {
     wanted = UInt8(entry.replicas.count)
     eligibleCount = UInt8(entry.eligible.count)
     pending = nil
+    preparation = nil
     successor = nil
     hasAskedForSuccessor = false
   }
@@ -144,7 +148,7 @@ package struct Owner: Sendable {
   /// to send them: all of S follow and stream, no read waits, and what is asked for, if anything, stays that. A
   /// learner that has yet to be sent some of the log can't be ready before it was (`Follower.isKeptUp`).
   mutating func isCalm(last: Offset) -> Bool {
-    guard isActive, successor == nil, readers.isEmpty else { return false }
+    guard isActive, successor == nil, preparation == nil, readers.isEmpty else { return false }
     var members = 1
     for index in followers.indices {
       guard followers[index].phase == .streaming, !followers[index].lacksResults else { return false }

@@ -34,8 +34,6 @@ package struct PartitionReplication: Sendable {
   #endif
   /// The entry as it was learned last.
   package private(set) var entry = PartitionEntry()
-  /// Fills the struct to whole cache lines.
-  private var padding = InlineArray<3, UInt64>(repeating: 0)
 
   package init() {}
 

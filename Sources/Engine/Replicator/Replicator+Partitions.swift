@@ -380,6 +380,7 @@ extension Replicator {
     let now: UInt64 = shard.monotonic
     state.around.full = state[part].entry.replicas.filter { now < state.peers[Int($0)]?.pointee.fullUntil ?? 0 }
     let wasHandingOver = owner?.pointee.successor != nil
+    let wasResizing: Bool = owner?.pointee.pending != nil
     let change = state[part].change(state.around, now: shard.monotonic).map {
       PartitionRequest(
         partition: shard.partition(part), epoch: state[part].entry.epoch,
@@ -389,6 +390,8 @@ extension Replicator {
       state.partitionRequests[part] = change
       state.hasNewPartitionRequests = true
     }
+    // Writes that waited only for the new set can be answered when the owner has given up a resize.
+    if wasResizing, owner?.pointee.pending == nil { state.touch(part) }
     let isHandingOver = owner?.pointee.successor != nil
     if isHandingOver != wasHandingOver { updatePassive(part, &shard) }
     state.handOvers.note(part, isUnderWay: isHandingOver, waits: owner?.pointee.awaitsHandOver == true)

@@ -122,9 +122,7 @@ extension Replicator {
           continue
         }
         if nearest == nil { nearest = state.nearest(part) }
-        // A learner joins the synced set when it has acknowledged the last record, so it must not get that late.
-        let isLearner: Bool = !owner.pointee.synced.contains(follower.slot)
-        let isFirst = nearest! < 0 || nearest! == index || isLearner || isRare(slot, &shard)
+        let isFirst = nearest! < 0 || nearest! == index || isRare(slot, &shard)
         let isLeft = sendRecords(
           part, id, epoch, stream, index, slot, from: from, last: last, &read, isUrgent: true, isFirst: isFirst, &shard)
         if isLeft {
@@ -199,7 +197,7 @@ extension Replicator {
     }
     owner.pointee.didSend(follower, upTo: end, now: shard.monotonic)
     if next == nil && !owner.pointee.followers[follower].isKeptUp {
-      owner.pointee.followers[follower].isKeptUp = true
+      owner.pointee.followers[follower].didSendAll()
       state.schedule.wake(part)
     }
     return next != nil
