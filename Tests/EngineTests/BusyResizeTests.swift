@@ -19,7 +19,7 @@ struct BusyResizeTests {
     owner.setFollowers([1], now: 0)
     (owner.followers[0].phase, owner.followers[0].stream) = (.streaming, 1)
     owner.didSend(0, upTo: Offset(10), now: 0)
-    owner.followers[0].didSendAll()
+    _ = owner.followers[0].finishesCatchUp(last: Offset(10))
     return owner
   }
 
@@ -30,6 +30,17 @@ struct BusyResizeTests {
     let change = owner.change(around, last: Offset(last), now: now)
     _ = owner.updateCommitted(last: Offset(last))
     return change
+  }
+
+  @Test("pacing ends when a pass does not halve the lag, although the learner never reaches the end of the log")
+  func passes() {
+    var learner = Follower(1, now: 0)
+    let steps: [(sent: UInt64, last: UInt64)] = [(1, 1000), (900, 1300), (1000, 1400), (1400, 1406), (1406, 1412)]
+    let results = steps.map { step in
+      learner.didSend(upTo: Offset(step.sent), now: 0)
+      return learner.finishesCatchUp(last: Offset(step.last))
+    }
+    #expect(results == [false, false, false, false, true] && learner.isKeptUp)
   }
 
   @Test("a learner that is always some records behind joins, and has every confirmed write by then")
@@ -67,7 +78,7 @@ struct BusyResizeTests {
     var owner = Owner(0, entry, committed: .none, now: 0)
     owner.setFollowers([1, 2], now: 0)
     (owner.followers[0].phase, owner.followers[0].stream) = (.streaming, 1)
-    owner.followers[0].didSendAll()
+    _ = owner.followers[0].finishesCatchUp(last: .none)
     var changes: [PartitionChange?] = []
     for last: UInt64 in [10, 20, 30] {
       _ = owner.grant(Offset(last), .majority, to: 1)

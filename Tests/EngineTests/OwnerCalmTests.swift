@@ -44,7 +44,7 @@ struct OwnerCalmTests {
     #expect(owner.looksCalm(last: last) && owner.change(around, last: last, now: 2) == nil)
     owner.didSend(1, upTo: last, now: 3)
     #expect(!owner.looksCalm(last: last), "its acknowledgement is news")
-    owner.followers[1].didSendAll()
+    _ = owner.followers[1].finishesCatchUp(last: last)
     #expect(!owner.looksCalm(last: Offset(11)), "also when another record was written")
     _ = owner.receive(acknowledgement: last, from: 2, stream: 1, last: last, now: 4)
     #expect(!owner.looksCalm(last: last))

@@ -26,8 +26,8 @@ package struct Follower: Equatable, Sendable {
   /// Which member.
   package let slot: MemberSlot
   package internal(set) var phase = Phase.idle
-  /// Whether it was sent everything at some time since the stream began: from then on it is kept up with like a member
-  /// of the synced set. Before, it gets its records as `limits.catchUpRate` permits.
+  /// Whether it has finished catching up since the stream began: from then on it is kept up with like a member of the
+  /// synced set. Before, it gets its records as `limits.catchUpRate` permits.
   package internal(set) var isKeptUp = false
   /// Numbers the stream; answers to an earlier one are ignored.
   package internal(set) var stream: UInt32 = 0
@@ -62,8 +62,10 @@ package struct Follower: Equatable, Sendable {
   var nextResult: SavedCursor = SavedCursor()
   /// The end of the owner's log when the follower last started with an empty one on this connection.
   var copyEnd = Offset.none
-  /// If `isKeptUp`: the record that it must have acknowledged before a resize waits for it.
+  /// The end of the current pass (`finishesCatchUp`). Once it is kept up, it must have acknowledged this record before
+  /// a resize waits for it.
   var catchUpEnd: Offset = .none
+  var passLength: UInt64 = .max
   /// The most live data, in KiB, that the partition has had while this follower lacked memory for it.
   var refusedSize: UInt32 = 0
 
@@ -74,8 +76,17 @@ package struct Follower: Equatable, Sendable {
 
   mutating func noteProgress(_ now: UInt64) { (progressAt, wasAskedAgain) = (now, false) }
 
-  /// Notes that the follower was sent the whole log for the first time in this stream.
-  mutating func didSendAll() { (isKeptUp, catchUpEnd) = (true, next.previous) }
+  /// Call after sending records. Returns true if the follower is kept up from now on.
+  ///
+  /// It catches up in passes, each to the end that the log had when the pass began. That ends when nothing is left, or
+  /// when a pass has not halved the lag: a paced stream might never reach the end of a busy log.
+  mutating func finishesCatchUp(last: Offset) -> Bool {
+    guard !isKeptUp, next > catchUpEnd else { return false }
+    let lag: UInt64 = last.next.rawValue - next.rawValue
+    isKeptUp = lag == 0 || lag > passLength / 2
+    (catchUpEnd, passLength) = (last, lag)
+    return isKeptUp
+  }
 
   @inline(__always)
   mutating func didSend(upTo offset: Offset, now: UInt64) {

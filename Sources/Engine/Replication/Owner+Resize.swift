@@ -228,7 +228,7 @@ extension Owner {
     shrink(surplus, around, last: last, now: now)
   }
 
-  /// Whether a follower lacks at most the records that were written after it had been sent the whole log.
+  /// Whether a follower lacks at most the records that were written after it had finished catching up.
   private func keepsUp(_ slot: MemberSlot) -> Bool {
     guard let index = index(of: slot), followers[index].phase == .streaming else { return false }
     return followers[index].isKeptUp && followers[index].acked >= followers[index].catchUpEnd
@@ -249,8 +249,8 @@ extension Owner {
     return synced.count > WriteConcern.majority.nodes(copies: Int(replicationFactor))
   }
 
-  /// Starts to remove `gone` from S. Its acknowledgements no longer count ★ (Slot.tla: `AskShrink`), so the others only
-  /// have to reach what is acknowledged now.
+  /// Starts to remove `gone` from S. Its acknowledgements no longer count ★ (Slot.tla: `AskShrink`), so the others
+  /// only have to reach what is acknowledged now.
   private mutating func shrink(
     _ gone: MemberSlot, _ around: Surroundings, last: Offset, now: UInt64, keepsFactor: Bool = false
   ) {

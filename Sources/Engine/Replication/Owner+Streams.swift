@@ -120,7 +120,7 @@ extension Owner {
       followers[index].phase = .streaming
       followers[index].lacksResults = true
       followers[index].nextResult = SavedCursor()
-      followers[index].isKeptUp = false
+      (followers[index].isKeptUp, followers[index].catchUpEnd, followers[index].passLength) = (false, .none, .max)
       edits.restart(index, at: follower.next)
       told = .none
       return .start(stream: follower.stream, resets: follower.resets, next: follower.next)

@@ -148,6 +148,7 @@ extension Replicator {
     state.peers[slot]?.pointee.deltas.expire(now: shard.monotonic)
     guard mayTake(slot, part) else { return true }
     let owner = state.owner(part)
+    defer { if owner.pointee.followers[follower].finishesCatchUp(last: last) { state.schedule.wake(part) } }
     let isAwaited = !isUrgent || owner.pointee.isAwaited(from: from)
     let committed = state[part].replica.committed
     let most = isUrgent || shard.metrics.hasTurn ? Replicator.catchUp : Replicator.catchUpChunk
@@ -196,10 +197,6 @@ extension Replicator {
         from: covered, to: end, id, epoch, stream: stream, committed: committed, isAwaited: isAwaited)
     }
     owner.pointee.didSend(follower, upTo: end, now: shard.monotonic)
-    if next == nil && !owner.pointee.followers[follower].isKeptUp {
-      owner.pointee.followers[follower].didSendAll()
-      state.schedule.wake(part)
-    }
     return next != nil
   }
 
