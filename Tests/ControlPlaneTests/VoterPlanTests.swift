@@ -41,6 +41,9 @@ struct VoterPlanTests {
   @Test("a silent member becomes the third voter only beside a pair")
   func silentThird() { #expect(steps("AAEs") == "-2+3" && steps("AAAs") == "") }
 
+  @Test("a pair that includes a leaver with data gets a silent third voter too")
+  func silentThirdBesideLeaver() { #expect(steps("ALEs") == "-2+3" && steps("ALD") == "") }
+
   @Test("of several silent members, the one that was heard last gets the seat")
   func longGone() { #expect(steps("AAEgs") == "-2+4") }
 

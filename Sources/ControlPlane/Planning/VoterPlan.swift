@@ -90,9 +90,12 @@ struct VoterPlan {
   }
 
   /// A pair tolerates no failure, so even a silent member improves it: it may be back when one of the two fails. The
-  /// one that fell silent last is the most likely to return.
+  /// one that fell silent last is the most likely to return. A leaver needs that third voter too: in a pair it has to
+  /// assume that it has yielded.
   private var silentThird: NodeID? {
-    guard seats == 2, voters.count(where: { $0.claim == .active }) == 2 else { return nil }
+    guard seats == 2, voters.contains(where: { $0.claim == .active }),
+      voters.count(where: { $0.claim == .active || $0.claim == .leavingWithData }) == 2
+    else { return nil }
     return others.filter { $0.claim == .down && $0.member.peer != .none }
       .min { $0.timeInState < $1.timeInState }?.member.id
   }
