@@ -27,6 +27,15 @@ export interface Results<T> {
   errors: Map<number, Error> | undefined;
 }
 
+/**
+ * The calls that are made before the next flush, usually in one turn of the event loop. They share their readings of
+ * the clock, which are slow. Their timeouts count from `end`, so that a long turn cannot use up that of a late call.
+ */
+export interface Turn {
+  readonly start: number;
+  end: number;
+}
+
 /** The operations of one call, and its caller. */
 export interface Call extends Linked<Call> {
   readonly operations: Operation[];
@@ -36,13 +45,17 @@ export interface Call extends Linked<Call> {
   readonly options: DispatchOptions;
   /** The signal at the start of the call, since the caller may change its options. */
   readonly signal: AbortSignal | undefined;
-  readonly start: number;
-  readonly deadline: number;
+  readonly turn: Turn;
+  readonly timeout: number;
   /** Undefined for a call with a single result. */
   readonly results: Results<unknown> | undefined;
   remaining: number;
   /** Why the last attempt failed. */
   reason: { message: string; code: ErrorCode | undefined } | undefined;
+}
+
+export function deadlineOf({ turn, timeout }: Call): number {
+  return turn.end + timeout;
 }
 
 export interface CallListener {
@@ -67,17 +80,32 @@ export class Calls {
   private timerDue = Infinity;
   private nextTick = 0;
   private firstDeadline = Infinity;
+  private turn: Turn | undefined = undefined;
 
   constructor(private readonly listener: CallListener) {}
 
+  /** The turn of a new call. A listener gets exact durations, so each call then has its own. */
+  currentTurn(): Turn {
+    if (this.onCall) this.endTurn();
+    if (this.turn !== undefined) return this.turn;
+    const now = performance.now();
+    return (this.turn = { start: now, end: now });
+  }
+
+  endTurn(): void {
+    if (this.turn !== undefined) this.turn.end = performance.now();
+    this.turn = undefined;
+  }
+
   add(call: Call): void {
-    const { signal, deadline } = call;
+    const { signal } = call;
+    const deadline = deadlineOf(call);
     if (this.pending.size >= MAX_CALLS) throw new UnavailableError(`Not applied: ${MAX_CALLS} calls are pending.`);
     if (signal) this.listen(signal, call);
     this.pending.add(call);
     if (!call.options.isBackground && this.foreground++ === 0) this.timer?.ref();
     if (deadline < this.firstDeadline) this.firstDeadline = deadline;
-    if (this.timer === undefined || deadline < this.timerDue) this.startTimer(call.start);
+    if (this.timer === undefined || deadline < this.timerDue) this.startTimer(call.turn.start);
   }
 
   remove(call: Call, outcome: Outcome): void {
@@ -95,7 +123,7 @@ export class Calls {
     const { code, traffic } = call.operations[0];
     if (traffic === Traffic.ordinary || traffic === Traffic.send || code === Code.put) {
       this.outcomes[outcome]++;
-      this.onCall?.({ operation: nameOf(code), outcome, duration: performance.now() - call.start });
+      this.onCall?.({ operation: nameOf(code), outcome, duration: performance.now() - call.turn.start });
     }
     if (this.pending.size === 0) this.onIdle?.();
   }
@@ -134,6 +162,7 @@ export class Calls {
   }
 
   private readonly onTimer = (): void => {
+    this.endTurn();
     const now = performance.now();
     if (now >= this.nextTick) {
       this.nextTick = now + TICK;
@@ -147,8 +176,9 @@ export class Calls {
   private expire(now: number): void {
     let first = Infinity;
     for (const call of this.pending) {
-      if (call.deadline <= now) this.listener.onTimeout(call);
-      else first = Math.min(first, call.deadline);
+      const deadline = deadlineOf(call);
+      if (deadline <= now) this.listener.onTimeout(call);
+      else first = Math.min(first, deadline);
     }
     // Scanning many calls is expensive, so their deadlines are handled in groups.
     this.firstDeadline = Math.max(first, now + this.pending.size / 1000);

@@ -1,5 +1,5 @@
 import { performance } from "node:perf_hooks";
-import { Call, CallListener, Calls, Decoder, DispatchOptions, Results } from "./calls";
+import { Call, CallListener, Calls, deadlineOf, Decoder, DispatchOptions, Results } from "./calls";
 import { backOff } from "./clock";
 import { CODE_VERSION, Connection } from "./connection";
 import { causeOf, DecodeError, KVError, refusal, UnavailableError, UnknownOutcomeError } from "./errors";
@@ -154,8 +154,6 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
     if (signal?.aborted) throw signal.reason;
     if (this.isClosed) throw new UnavailableError("The client was closed.");
     const first = operations[0];
-    const start = performance.now();
-    const deadline = start + timeout + (first.code === Code.send ? SEND_GRACE : 0);
     const remaining = operations.length;
     let resolve!: Call["resolve"], reject!: Call["reject"];
     const promise = new Promise((onResult, onError) => {
@@ -163,8 +161,9 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
       reject = onError;
     });
     const call: Call = {
-      operations, decode, resolve, reject, options, signal, start, deadline, results, remaining, reason: undefined,
-      previous: undefined, next: undefined,
+      operations, decode, resolve, reject, options, signal, results, remaining, turn: this.calls.currentTurn(),
+      timeout: first.code === Code.send ? timeout + SEND_GRACE : timeout, reason: undefined, previous: undefined,
+      next: undefined,
     };
     this.calls.add(call);
     // The operations of a call are all of one kind.
@@ -330,6 +329,7 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
 
   flush(): void {
     const { pool, lanes } = this;
+    this.calls.endTurn();
     if (pool.home === undefined) pool.demand();
     if (pool.home === undefined) return;
     for (const connection of pool.connections) {
@@ -360,7 +360,7 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
       operation.minimum = isExempt ? undefined : this.written.minimum(operation.partition, connection.node, this.nodes);
     } else if (code === Code.send) {
       // A retry only gets the remaining time, so that no worker's result is applied after the timeout.
-      const remaining = Math.floor(operation.call!.deadline - SEND_GRACE - performance.now());
+      const remaining = Math.floor(deadlineOf(operation.call!) - SEND_GRACE - performance.now());
       if (remaining < 1) return this.onTimeout(operation.call!);
       operation.with({ wait: Math.min(remaining, 86_400_000) });
     } else if (conditions?.waitsUntil !== undefined) {

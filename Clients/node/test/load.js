@@ -46,3 +46,11 @@ test("a burst of requests does not starve a worker of the same client", async (t
   const replies = await Promise.all(Array.from({ length: 7000 }, (_, index) => map.send(`${index}`, "count")));
   assert.deepEqual(new Set(replies), new Set([1]));
 });
+
+test("a long turn of the event loop does not use up the timeouts of its calls", async (t) => {
+  const map = await newMap(t);
+  const first = map.set("first", 1);
+  for (const end = Date.now() + 2100; Date.now() < end; );
+  await Promise.all([first, map.set("second", 2, { timeout: 2000 })]);
+  assert.deepEqual(await map.getMany(["first", "second"]), [1, 2]);
+});
