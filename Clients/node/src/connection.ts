@@ -147,7 +147,8 @@ export class Connection {
     if (Buffer.byteLength(operation.key) > this.keyLimit) {
       return new RefusedError(414, `The key exceeds the limit of ${this.keyLimit} bytes.`);
     }
-    if (Buffer.byteLength(operation.value ?? "") > this.valueLimit) {
+    const { value = "" } = operation;
+    if ((typeof value === "string" ? Buffer.byteLength(value) : value.length) > this.valueLimit) {
       return new RefusedError(413, `The value exceeds the limit of ${this.valueLimit} bytes.`);
     }
     const pointer = Buffer.byteLength(operation.conditions?.pointer ?? "");

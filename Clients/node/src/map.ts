@@ -7,7 +7,7 @@ import { deleteKeys } from "./deletion";
 import type { Dispatcher } from "./dispatcher";
 import { PartialError, withCallerStack } from "./errors";
 import { CheckedWrite, HandleOptions, Handler, serveChecks, serveRequests } from "./handlers";
-import { JSONWriter } from "./json";
+import { JSONWriter } from "./json-writer";
 import { countKeys, Item, listItems, listRecords, ListOptions, RangeOptions } from "./listing";
 import { acquire, Lock, LockOptions, readHolder, withLock } from "./lock";
 import {

@@ -4,9 +4,9 @@ import { types } from "node:util";
 import type { Call } from "./calls";
 import { Codec, json } from "./codecs";
 import { Protection, Session } from "./idempotency";
-import { jsonWords, JSONWriter } from "./json";
+import { jsonOutput, JSONWriter } from "./json-writer";
 import type { IncrementOptions, ReadOptions } from "./options";
-import { Slab } from "./slab";
+import { ShortCopy, Slab } from "./slab";
 import { EMPTY, Writer } from "./writer";
 
 export const enum Code {
@@ -65,7 +65,7 @@ export interface Conditions {
 
 /** One operation, with the state of its attempts. */
 export class Operation {
-  value: string | Uint8Array | undefined = undefined;
+  value: string | Uint8Array | ShortCopy | undefined = undefined;
   /** Holds the value, if that is a copy from `withCopy` or `withJSON`. */
   slab: Slab | undefined = undefined;
   /** As in a record: empty, a code, or 255 and a text. */
@@ -175,7 +175,8 @@ export class Operation {
     if (length === 0) return this.withValue(json, value);
     this.slab = Slab.withSpace(length)!;
     this.contentType = JSON_TYPE;
-    return this.withBytes(this.slab.copyStart(jsonWords, length));
+    this.value = this.slab.copyShort(jsonOutput, length);
+    return this;
   }
 
   withBytes(value: Uint8Array): this {

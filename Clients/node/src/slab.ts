@@ -1,6 +1,8 @@
 // Memory for the copies of values that wait for their reply. Allocating and collecting new memory costs more than
 // copying them.
 
+import { copyText } from "./words";
+
 const SIZE = 64 << 10;
 /** Longer values would leave much of a slab unused. */
 const MAX_SHARED = SIZE / 8;
@@ -12,7 +14,7 @@ export class Slab {
   private static readonly idle: Slab[] = [];
   private static current = new Slab();
   private readonly memory = Buffer.allocUnsafeSlow(SIZE).buffer;
-  private readonly words = new Int32Array(this.memory);
+  private readonly view = new DataView(this.memory);
   private used = 0;
   private values = 0;
 
@@ -24,16 +26,16 @@ export class Slab {
   }
 
   copy(value: Uint8Array): Uint8Array {
-    const copy = this.allocate(value.length);
+    const copy = new Uint8Array(this.memory, this.allocate(value.length), value.length);
     copy.set(value);
     return copy;
   }
 
-  /** Copies the first `length` bytes. For a short value, a loop costs less than a view of them. */
-  copyStart(source: Int32Array, length: number): Uint8Array {
-    const { words } = this;
-    for (let from = 0, to = this.used >> 2; from << 2 < length; ) words[to++] = source[from++];
-    return this.allocate(length);
+  /** Copies the first `length` bytes of a text. */
+  copyShort(source: DataView, length: number): ShortCopy {
+    const start = this.allocate(length);
+    copyText(source, 0, this.view, start, length);
+    return new ShortCopy(this.view, start, length);
   }
 
   /** Reports that one copy will never be read again. */
@@ -43,10 +45,26 @@ export class Slab {
     if (this !== Slab.current && Slab.idle.length < MAX_IDLE) Slab.idle.push(this);
   }
 
-  private allocate(length: number): Uint8Array {
-    const bytes = new Uint8Array(this.memory, this.used, length);
+  /** Returns the offset. */
+  private allocate(length: number): number {
+    const start = this.used;
     this.used += (length + 7) & ~7;
     this.values++;
-    return bytes;
+    return start;
+  }
+}
+
+/** A short text in a slab. It costs less to create and to copy than a typed array. */
+export class ShortCopy {
+  constructor(private readonly view: DataView, private readonly start: number, readonly length: number) {}
+
+  get bytes(): Uint8Array {
+    return new Uint8Array(this.view.buffer, this.start, this.length);
+  }
+
+  /** Returns the end of the value in `target`. It overwrites up to 7 more bytes. */
+  copyTo(target: DataView, at: number): number {
+    copyText(this.view, this.start, target, at, this.length);
+    return at + this.length;
   }
 }

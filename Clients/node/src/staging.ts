@@ -2,6 +2,7 @@
 // encoded in one call, and then copied to their records.
 
 import type { Operation } from "./operation";
+import { copyText } from "./words";
 
 const MIN_OPERATIONS = 4;
 /** For longer values, copying costs more than the call that it saves. */
@@ -44,16 +45,10 @@ export class Staging {
     return isASCII;
   }
 
-  /**
-   * Copies the next bytes, and returns their end in `target`. It overwrites up to 7 more. Eight ASCII bytes
-   * are never a NaN, which might be altered.
-   */
+  /** Copies the next bytes, and returns their end in `target`. It overwrites up to 7 more. */
   copy(target: DataView, start: number, length: number): number {
-    const end = this.offset + length;
-    for (let from = this.offset, at = start; from < end; from = (from + 8) | 0, at = (at + 8) | 0) {
-      target.setFloat64(at, view.getFloat64(from, true), true);
-    }
-    this.offset = end;
+    copyText(view, this.offset, target, start, length);
+    this.offset += length;
     return start + length;
   }
 }

@@ -2,6 +2,7 @@
 
 import { writeKey } from "./idempotency";
 import type { Conditions, Operation, Position } from "./operation";
+import { ShortCopy } from "./slab";
 import { isShortText, Staging } from "./staging";
 import { digest, xxh3 } from "./xxh3";
 
@@ -127,6 +128,7 @@ export class Writer {
     view.setUint16(start + 24, this.string(key), true);
     if (longValue !== undefined) view.setInt32(start + 4, recordChecksum(view, start, this.end, longValue), true);
     else if (typeof value === "string") this.string(value);
+    else if (value instanceof ShortCopy) this.end = value.copyTo(view, this.end);
     else if (value !== undefined) this.bytes(value);
     view.setUint32(start, (this.end - start + (longValue === undefined ? 0 : longValue.length)) | 0, true);
   }
@@ -178,5 +180,6 @@ export function recordChecksum(view: DataView, start: number, valueStart: number
 
 /** The value of an operation as bytes. */
 export function bytesOf({ value }: Operation): Uint8Array {
+  if (value instanceof ShortCopy) return value.bytes;
   return typeof value === "string" ? Buffer.from(value) : value ?? EMPTY;
 }

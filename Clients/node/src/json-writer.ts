@@ -19,7 +19,7 @@ type Members = Record<string, unknown>;
 
 const output = new Uint8Array(CAPACITY);
 /** The result of the last `JSONWriter.write`. */
-export const jsonWords = new Int32Array(output.buffer);
+export const jsonOutput = new DataView(output.buffer);
 /** A getter of the value could write another value. */
 let isBusy = false;
 
