@@ -123,7 +123,7 @@ function copyOf(buffer: Buffer, start: number, end: number): Buffer {
 
 /** @internal Decodes a value of the codec `text` or `json`, sharing work with its neighbours in the frame. */
 export function decodeText<T>(codec: Codec<T>, key: string, reply: Reply): T {
-  const source = reply.shortASCII(codec !== json);
+  const source = reply.shortASCII();
   if (source === undefined) return decode(codec, key, reply.buffer, reply.start, reply.end);
   if (codec !== json) return source as T;
   try {

@@ -7,6 +7,7 @@ import { deleteKeys } from "./deletion";
 import type { Dispatcher } from "./dispatcher";
 import { PartialError, withCallerStack } from "./errors";
 import { CheckedWrite, HandleOptions, Handler, serveChecks, serveRequests } from "./handlers";
+import { JSONReader } from "./json-reader";
 import { JSONWriter } from "./json-writer";
 import { countKeys, Item, listItems, listRecords, ListOptions, RangeOptions } from "./listing";
 import { acquire, Lock, LockOptions, readHolder, withLock } from "./lock";
@@ -78,6 +79,7 @@ const ignore = (reply: Reply): void => void found(reply);
 export class KVMap<T, Input = never> {
   /** @internal The name in frames. */
   readonly id: string;
+  private readonly jsonReader = new JSONReader();
   private readonly jsonWriter = new JSONWriter();
 
   /** @internal */
@@ -382,8 +384,9 @@ export class KVMap<T, Input = never> {
 
   private readonly toValue: Decoder<T | undefined> = (reply, { key }) => {
     if (reply.status === 404) return undefined;
-    if (this.codec === json) return decodeText(this.codec, key, reply);
-    return decode(this.codec, key, reply.buffer, reply.start, reply.end);
+    if (this.codec !== json) return decode(this.codec, key, reply.buffer, reply.start, reply.end);
+    const value = this.jsonReader.read(reply);
+    return value === undefined ? decodeText(this.codec, key, reply) : (value as T);
   };
 
   private readonly toPrevious: Decoder<T | undefined> = (reply, operation) =>

@@ -8,11 +8,9 @@ import { partitionAt, PARTITIONS } from "./partitions";
 import { EMPTY, padded, viewOf } from "./writer";
 
 /** Values up to this length are decoded together with their neighbours. */
-const MAX_SHARED = 256;
+export const MAX_SHARED = 256;
 /** A slice keeps its parent string alive, so the parent is at most this many times as long as its first value. */
 const SHARING = 12;
-/** The length of a parent that nobody keeps. */
-const MAX_DECODED = 8 << 10;
 /** Binary values of one frame share memory of up to this size. */
 const MAX_ARENA = 64 << 10;
 /** By partition, how its revisions start. Epochs rarely change, and formatting three numbers is slow. */
@@ -95,23 +93,24 @@ export class Reply implements Position {
     return this.buffer.toString("utf8", this.start, this.end);
   }
 
-  /**
-   * The value, if it is short and ASCII. Neighbours share a call of the native decoder, which is most of the cost.
-   * More of them share it if the caller does not keep the string.
-   */
-  shortASCII(isKept: boolean): string | undefined {
+  /** The value, if it is short and ASCII. */
+  shortASCII(): string | undefined {
     const { view, start, end } = this;
     const length = end - start;
     if (length < 4 || length > MAX_SHARED) return undefined;
     let bits = view.getInt32(end - 4, true) | view.getInt32(Math.max(start, end - 8), true);
     for (let at = start; at < end - 8; at += 8) bits |= view.getInt32(at, true) | view.getInt32(at + 4, true);
-    if (bits & 0x80808080) return undefined;
-    if (end > this.decodedStart + this.decoded.length) {
-      const limit = start + (isKept ? SHARING * length : MAX_DECODED);
-      this.decoded = this.buffer.toString("latin1", start, Math.min(this.frameEnd, limit));
+    return bits & 0x80808080 ? undefined : this.ascii(start, end);
+  }
+
+  /** A part of a short value. Neighbours share a call of the native decoder, which is most of the cost. */
+  ascii(from: number, to: number): string {
+    if (to > this.decodedStart + this.decoded.length) {
+      const { start, end } = this;
+      this.decoded = this.buffer.toString("latin1", start, Math.min(this.frameEnd, start + SHARING * (end - start)));
       this.decodedStart = start;
     }
-    return this.decoded.slice(start - this.decodedStart, end - this.decodedStart);
+    return this.decoded.slice(from - this.decodedStart, to - this.decodedStart);
   }
 
   /** A copy that shares an allocation with its neighbours. Like those from Node's pool, it is aligned to 8 bytes. */
