@@ -1,5 +1,5 @@
-// Reads short JSON values straight from a reply. `JSON.parse` takes about half as long again for them, since each call
-// has a high fixed cost, and its input has to be decoded and searched for large integers first.
+// Reads short JSON values straight from a reply. `JSON.parse` takes longer for them, since each call has a high fixed
+// cost, and its input has to be decoded and searched for large integers first.
 
 import { MAX_SHARED, Reply } from "./reply";
 
@@ -34,7 +34,7 @@ export class JSONReader {
 
 /**
  * Its methods return undefined for invalid JSON, and for what `JSON.parse` reads faster: escapes, exponents, long
- * numbers, many members and new names.
+ * numbers, many members, and names that are new or numeric.
  */
 class Parser {
   /** Recent member names by their hash. The engine finds a property much faster with a string that it has seen. */
@@ -106,7 +106,8 @@ class Parser {
       if (value === undefined) return undefined;
       array.push(value);
     } while (this.accept(Char.comma));
-    return this.accept(Char.closeBracket) ? array : undefined;
+    // The copy has no spare capacity.
+    return this.accept(Char.closeBracket) ? array.slice() : undefined;
   }
 
   private name(): string | undefined {
@@ -117,10 +118,12 @@ class Parser {
     if (this.peek(end) !== Char.quote) return undefined;
     this.at = end + 1;
     const cached = this.names[hash];
-    if (cached.length === end - start && this.matches(cached, start)) return cached;
-    const name = this.bytes.toString("latin1", start, end);
     // An assignment might not create a property whose name is inherited, such as `__proto__`.
-    if (!(name in Object.prototype)) this.names[hash] = name;
+    if (cached.length === end - start && this.matches(cached, start)) {
+      return cached in Object.prototype ? undefined : cached;
+    }
+    // For an index such as 1000, it would allocate space for all lower ones.
+    if (!isDigit(this.peek(start))) this.names[hash] = this.bytes.toString("latin1", start, end);
     return undefined;
   }
 

@@ -10,12 +10,12 @@ const { client, kvd, unique } = require("./support");
 const COMMON = [
   "null", "true", "false", "0", "-0", "-0.0", "7", "-12.625", "0.1", "9999999999999.9", "999999999999999",
   '""', '"Ada Lovelace, London"', '"Zoë \u2028 😀\x7f"', "[]", "{}", '[[], {}, [null, 1.5, "a"]]', '{"":1}',
-  ' {\t"a" : 1 ,\r\n"b": {"a": [true]}, "a": 2, "7": 3, "2": 4} ',
+  ' {\t"a" : 1 ,\r\n"b": {"a": [true]}, "a": 2} ',
 ];
 const OTHERS = [
   "1e3", "1E-2", "0.30000000000000004", "9007199254740993", "[-9007199254740993]", '"a\\"\\n\\u00e9\\ud800"',
   '"\ufffd"', '{"é":1}', '{"__proto__":{"a":1}}', '{"constructor":1,"toString":2}', "\ufeff1", `"${"x".repeat(300)}"`,
-  JSON.stringify({ ...new Array(17).fill(0) }),
+  '{"a":1,"7":3,"2":4}', JSON.stringify(Object.fromEntries([..."abcdefghijklmnopq"].map((name) => [name, 0]))),
   "", " ", "01", "-", "1.", ".5", "1.2.3", "+1", "tru", "nulll", '"a', '"\n"', "[1", "[1,]", "1,2", '{"a"}', '{"a":1,}',
 ];
 
@@ -77,4 +77,16 @@ test("a map returns what the codec does, before and after it has learned the nam
     const expected = kvd.json.decode(Buffer.from(source));
     assert.deepEqual(await map.getMany(new Array(500).fill(key)), new Array(500).fill(expected), source);
   }
+});
+
+test("the JSON reader leaves indexes to the codec, since assigning one allocates all lower ones", () => {
+  assert.equal(read(Buffer.from('{"1000":1}')), undefined);
+});
+
+test("the JSON reader loses no member to a setter that is defined later", (t) => {
+  const value = Buffer.from('{"should":1}');
+  assert.deepEqual(read(value), { should: 1 });
+  Object.defineProperty(Object.prototype, "should", { set() {}, configurable: true });
+  t.after(() => delete Object.prototype.should);
+  assert.deepEqual(Object.entries(read(value) ?? kvd.json.decode(value)), [["should", 1]]);
 });
