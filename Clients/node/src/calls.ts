@@ -29,10 +29,10 @@ export interface Results<T> {
 
 /**
  * The calls that are made before the next flush, usually in one turn of the event loop. They share their readings of
- * the clock, which are slow. Their timeouts count from `end`, so that a long turn cannot use up that of a late call.
+ * the clock, which are slow. Their timeouts count from `end`, so that a long turn cannot use them up.
  */
 export interface Turn {
-  readonly start: number;
+  /** Until the turn has ended, this is the time of its first call. */
   end: number;
 }
 
@@ -45,6 +45,8 @@ export interface Call extends Linked<Call> {
   readonly options: DispatchOptions;
   /** The signal at the start of the call, since the caller may change its options. */
   readonly signal: AbortSignal | undefined;
+  /** Only measured for `onCall`. */
+  readonly start: number;
   readonly turn: Turn;
   readonly timeout: number;
   /** Undefined for a call with a single result. */
@@ -84,12 +86,8 @@ export class Calls {
 
   constructor(private readonly listener: CallListener) {}
 
-  /** The turn of a new call. A listener gets exact durations, so each call then has its own. */
   currentTurn(): Turn {
-    if (this.onCall) this.endTurn();
-    if (this.turn !== undefined) return this.turn;
-    const now = performance.now();
-    return (this.turn = { start: now, end: now });
+    return (this.turn ??= { end: performance.now() });
   }
 
   endTurn(): void {
@@ -105,7 +103,7 @@ export class Calls {
     this.pending.add(call);
     if (!call.options.isBackground && this.foreground++ === 0) this.timer?.ref();
     if (deadline < this.firstDeadline) this.firstDeadline = deadline;
-    if (this.timer === undefined || deadline < this.timerDue) this.startTimer(call.turn.start);
+    if (this.timer === undefined || deadline < this.timerDue) this.startTimer(call.turn.end);
   }
 
   remove(call: Call, outcome: Outcome): void {
@@ -123,7 +121,7 @@ export class Calls {
     const { code, traffic } = call.operations[0];
     if (traffic === Traffic.ordinary || traffic === Traffic.send || code === Code.put) {
       this.outcomes[outcome]++;
-      this.onCall?.({ operation: nameOf(code), outcome, duration: performance.now() - call.turn.start });
+      this.onCall?.({ operation: nameOf(code), outcome, duration: performance.now() - call.start });
     }
     if (this.pending.size === 0) this.onIdle?.();
   }

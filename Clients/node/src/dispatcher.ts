@@ -162,8 +162,8 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
     });
     const call: Call = {
       operations, decode, resolve, reject, options, signal, results, remaining, turn: this.calls.currentTurn(),
-      timeout: first.code === Code.send ? timeout + SEND_GRACE : timeout, reason: undefined, previous: undefined,
-      next: undefined,
+      timeout: first.code === Code.send ? timeout + SEND_GRACE : timeout, reason: undefined,
+      start: this.calls.onCall ? performance.now() : 0, previous: undefined, next: undefined,
     };
     this.calls.add(call);
     // The operations of a call are all of one kind.

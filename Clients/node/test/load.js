@@ -3,7 +3,7 @@
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { client, newMap, program, proxy, times, unique, until } = require("./support");
+const { client, kvd, newMap, program, proxy, times, unique, until } = require("./support");
 
 test("writes whose replies are lost are applied once", async (t) => {
   const link = await proxy(t);
@@ -48,9 +48,14 @@ test("a burst of requests does not starve a worker of the same client", async (t
 });
 
 test("a long turn of the event loop does not use up the timeouts of its calls", async (t) => {
-  const map = await newMap(t);
-  const first = map.set("first", 1);
-  for (const end = Date.now() + 2100; Date.now() < end; );
-  await Promise.all([first, map.set("second", 2, { timeout: 2000 })]);
-  assert.deepEqual(await map.getMany(["first", "second"]), [1, 2]);
+  // Through the proxy, a reply takes longer than an expired timer.
+  const link = await proxy(t);
+  for (const options of [{}, { onCall() {} }]) {
+    const map = await newMap(t, kvd.json, { ...link.options, ...options });
+    const set = (key) => map.set(key, 1, { timeout: 1000 });
+    const early = [set("a"), set("b")];
+    for (const end = Date.now() + 1100; Date.now() < end; );
+    await Promise.all([...early, set("c")]);
+    assert.deepEqual(await map.getMany(["a", "b", "c"]), [1, 1, 1]);
+  }
 });
