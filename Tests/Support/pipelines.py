@@ -6,12 +6,15 @@ from http1 import request
 
 
 def statuses(node, requests, depth=100):
-    """The status of each request."""
+    """The status of each request. It prints the reasons for 503, which pytest shows if the test fails."""
     requests, result = iter(requests), []
     with node.connect() as connection:
         while group := list(islice(requests, depth)):
             connection.send(b"".join(group))
-            result += [connection.response().status for _ in group]
+            responses = [connection.response() for _ in group]
+            for reason in {response.body for response in responses if response.status == 503}:
+                print(reason.decode())
+            result += [response.status for response in responses]
     return result
 
 
