@@ -123,6 +123,8 @@ class TestClusters:
                 return answer.status == 200 and list(shown(answer)) == largest(scores, 10)
 
             until(first, "the largest numbers on each node that is left")
-            assert all_pages(node, "/v1/maps/scores?order=key") == sorted(scores)
+            assert all_pages(node, "/v1/maps/scores?order=key&read=committed") == sorted(scores)
+            # Until the failover, a survivor may lack the last writes that the other two have acknowledged.
+            until(lambda node=node: all_pages(node, "/v1/maps/scores?order=key") == sorted(scores), "a complete copy")
             found = {item["key"]: item["value"] for item in all_pages(node, "/v1/maps/scores?values=true")}
             assert found == scores
