@@ -46,8 +46,9 @@ Remove(n, a, e) == /\ Rule("SeatRule") => Size(a.v) >= a.floor
                    /\ \E q \in ((a.leaving \cap e.m) \ dead) \ (a.v \cup e.v) :
                       Put(n, [e EXCEPT !.m = @ \ {q}, !.leaving = @ \ {q}, !.down = @ \ {q}, !.gone = @ \cup {q}])
 \* These two allow any number of seats and any order, and so include the planner's choices.
-Promote(n, a, e) == \E q \in (IF Rule("KnownRule") THEN a.m \cap e.m ELSE e.m) \ (e.v \cup a.down) :
-                    /\ Same(log[n], log[q], CommitIndex(n))
+\* A new voter has the committed log, except that a pair also takes a silent member as its third voter.
+Promote(n, a, e) == \E q \in (IF Rule("KnownRule") THEN a.m \cap e.m ELSE e.m) \ e.v :
+                    /\ Same(log[n], log[q], CommitIndex(n)) \/ (Size(e.v) = 2 /\ q \in Staying(a) \cap a.down)
                     /\ Put(n, [e EXCEPT !.v = @ \cup {q}, !.floor = IF Size(e.v) >= 2 THEN 2 ELSE @])
 Demote(n, a, e) == \E q \in e.v \ {n} :
                    /\ IF Size(e.v) > 2 THEN q \in a.leaving \cup a.down ELSE e.floor = 1 \/ ~Rule("PairRule")
