@@ -129,7 +129,7 @@ package struct RecoveryPlan {
 
   /// At most 80 bytes; nil without labels.
   private static func names(_ labels: [String]) -> String? {
-    var text = labels.joined(separator: ", ")
+    var text = labels.sorted().joined(separator: ", ")
     guard text.utf8.count > 80 else { return labels.isEmpty ? nil : text }
     while text.utf8.count > 77 { text.removeLast() }
     return text + "..."

@@ -103,8 +103,8 @@ package enum Waiting: Equatable, Sendable {
       "Waiting for the node at \(address) to found the cluster: see its /readyz?verbose."
     case .keepers(let names):
       """
-      Newer data may be on \(names.joined(separator: ", ")): start each with its former --data-dir, or run kvd \
-      recover to continue without it.
+      Newer data may be on \(names.sorted().joined(separator: ", ")): start each with its former --data-dir, or run \
+      kvd recover to continue without it.
       """
     case .damagedSnapshot:
       """
