@@ -2357,7 +2357,7 @@ paths:
         '204':
           description: The node no longer waits for the snapshot.
         '200':
-          description: The node treats the members as lost until it hears from one of them.
+          description: The node treats the members as lost. Once the others elect a leader without them, that is final.
           content:
             application/json:
               schema:

@@ -52,8 +52,7 @@ extension ControlPlane {
   /// Tells a former member of its removal, since it receives the log no longer.
   private func dismiss(_ node: NodeID) {
     planner.partitionRequests.keep(parts.topology.members)
-    guard let address = address(of: node) else { return }
-    send(.evicted(EvictionNotice(index: parts.topology.index)), cluster: cluster, to: node, at: address)
+    if let address = address(of: node) { sendEviction(to: node, at: address) }
   }
 
   private func restore(_ piece: SnapshotPiece, _ now: UInt64) {
@@ -133,7 +132,7 @@ extension ControlPlane {
     case .raiseEpochs: parts.news.effects.append(.event(.partitions(.fenced, partitionCount)))
     case .recover(.resolve(_, let resolution)): noteRemnants(resolution)
     case .markWritten, .dissolve, .setMap, .describe, .recover, .setStorage, .setFloor, .requestLeave,
-      .survey, .disks:
+      .survey, .disks, .exclude:
       break
     }
   }

@@ -20,6 +20,7 @@ extension ControlPlane {
     guard beacon.cluster == cluster else {
       return ignore(.foreign, address, now)
     }
+    guard !isExcluded(beacon.source) else { return refuse(excluded: beacon, address, now) }
     if case .join(let join) = beacon.body { return receive(join, beacon.source, address, now) }
     let isDistrusted: Bool = distrusts(beacon, isMember: isMember(beacon.source))
     if case .evicted(let eviction) = beacon.body { return isDistrusted ? () : receive(eviction, now) }
@@ -52,7 +53,7 @@ extension ControlPlane {
     let source = beacon.source
     if isMember(source) { return true }
     if parts.hasTopology, parts.topology.slot(of: source) == nil {
-      send(.evicted(EvictionNotice(index: parts.topology.index)), cluster: cluster, to: source, at: address)
+      sendEviction(to: source, at: address)
       // A lagging node must hear its leader even if it doesn't know it yet.
       // A ping is answered all the same: it may come from a newcomer of whom only the log of this node doesn't know.
       switch beacon.body {
@@ -164,7 +165,7 @@ extension ControlPlane {
     if beacon.cluster == cluster, hello.isMember, let other: ClusterID = branch(of: hello) {
       return noteRival(other, hello, beacon, address, now)
     }
-    if beacon.cluster == cluster, !successors.isEmpty { successors.forget(beacon.source) }
+    if beacon.cluster == cluster, !successors.isEmpty, !isExcluded(beacon.source) { successors.forget(beacon.source) }
     witness(hello, beacon, address, now)
     if !hello.isMember {
       seekerHeard = now
@@ -212,7 +213,7 @@ extension ControlPlane {
   /// A beacon of this cluster from a node that was removed: nobody it knows may be left to tell it.
   private func correct(_ hello: Hello, _ source: NodeID, _ address: PeerAddress) {
     guard let topology, hello.index < topology.index, topology.slot(of: source) == nil, answers(source) else { return }
-    send(.evicted(EvictionNotice(index: topology.index)), cluster: cluster, to: source, at: address)
+    sendEviction(to: source, at: address)
   }
 
   /// Whether this member answers a beacon. In a large cluster only some do: the voters, and those whose ids end like

@@ -4,7 +4,8 @@ import Topology
 import Wire
 
 extension ControlPlane {
-  /// Treats a member as dead until it is heard from again, so that whatever waits for it can continue.
+  /// Treats a member as dead, so that whatever waits for it can continue. That ends if it is heard again before an
+  /// election of survivors excludes it.
   package func giveUp(_ node: NodeID, now: UInt64) {
     guard node != id, parts.hasTopology, parts.topology.slot(of: node) != nil else { return }
     successors.giveUp(node)

@@ -19,6 +19,11 @@ extension ControlPlane {
     parts.news.effects.append(address.map { .send($0, bytes) } ?? .broadcast(bytes))
   }
 
+  /// Tells a node that it does not belong to the cluster as this node knows it.
+  func sendEviction(to node: NodeID, at address: PeerAddress) {
+    send(.evicted(EvictionNotice(index: parts.topology.index)), cluster: cluster, to: node, at: address)
+  }
+
   /// Where a member is reached: where the topology has it, unless it is heard from elsewhere and not from there. Else a
   /// wrong address could never be put right by members that make a majority only with the one that has it.
   func address(of node: NodeID) -> PeerAddress? {
@@ -48,7 +53,7 @@ extension ControlPlane {
     swap(&parts.news.electionOutput, &parts.raft.output)
     if parts.news.electionOutput.count > 1 { parts.news.electionOutput.reverse() }
     while let (to, message) = parts.news.electionOutput.popLast() {
-      guard let address = address(of: to) else { continue }
+      guard let address = address(of: to), !isExcluded(to) else { continue }
       send(.election(message), cluster: cluster, to: to, at: address, time: timestamp(for: message, now))
     }
   }

@@ -88,6 +88,8 @@ package enum Feature: CaseIterable, Sendable {
   case deltas
   /// A node that relays a linearizable read confirms the owner with it.
   case confirmingReads
+  /// Survivors record the members that they did without: a command and a field of the topology.
+  case exclusions
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -102,7 +104,7 @@ package enum Feature: CaseIterable, Sendable {
     case .overdrafts, .readReports, .mapMemory, .syncedWrites, .snapshotRanges: 3
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory, .activity: 3
     case .writeFloor, .eligibleCopies, .diskSets, .rangeQueries, .reclaimedNames, .queues, .leases, .standardHTTP: 4
-    case .sessions, .deltas, .confirmingReads: 4
+    case .sessions, .deltas, .confirmingReads, .exclusions: 4
     }
   }
 }

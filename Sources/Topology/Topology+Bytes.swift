@@ -34,6 +34,7 @@ import Wire
 //    25 requestLeave  id 16
 //    26 survey        count 2; partition 2
 //    27 disks         step; see `DiskLayout+Bytes.swift`
+//    28 exclude       count 2; id 16
 //   history     see `BeaconWriter.history`
 //   advertised  http 1 + n, binary 1 + n
 //   source      generation 4, rank's time 8, time 8, lossless 1
@@ -50,8 +51,8 @@ import Wire
 //               if the version's top bit is set (level 2, and some member has a zone): of each member zone 1 + n
 //               if its bit 0x40 is set (level 3, and some member advertises an address): of each member advertised
 //               from level 3 on: history, remnants 4, recovery
-//               from level 4 on: floor 1; of each member leaving while down 1; count 2, and for each partition that has
-//               either, in order: partition 2, survey epoch 4, eligible slots; disk layout
+//               from level 4 on: floor 1; of each member flags 1 (1: leaving while down, 2: excluded); count 2, and for
+//               each partition that has either, in order: partition 2, survey epoch 4, eligible slots; disk layout
 
 extension BeaconWriter {
   mutating func member(_ member: Member) {
@@ -137,6 +138,10 @@ extension TopologyCommand {
     case .requestLeave(let id):
       writer.u8(25)
       writer.id(id)
+    case .exclude(let ids):
+      writer.u8(28)
+      writer.u16(UInt16(ids.count))
+      for id in ids { writer.id(id) }
     case .place, .fence, .survey, .activate, .resize, .choose, .handOver:
       encodeList(to: &writer)
     case .markWritten:
@@ -249,6 +254,10 @@ extension TopologyCommand {
       case 23: return .recover(try reader.recoveryStep())
       case 24: return .setFloor(try reader.u8())
       case 25: return .requestLeave(try reader.id())
+      case 28:
+        var ids: [NodeID] = []
+        for _ in 0..<(try reader.count16(atMost: Self.maximumExclusions)) { ids.append(try reader.id()) }
+        return .exclude(ids)
       case 27: return .disks(try reader.diskStep())
       case 19: return .setStorage(try reader.id(), try reader.storage())
       case let kind where kind == 20 || kind == 21:

@@ -153,7 +153,9 @@ extension Topology {
 
   private func writeLevel4(to writer: inout BeaconWriter) {
     writer.u8(recordedFloor)
-    for case let member? in members { writer.u8(member.isLeavingWhileDown ? 1 : 0) }
+    for case let member? in members {
+      writer.u8((member.isLeavingWhileDown ? 1 : 0) | (excluded.contains(member.id) ? 2 : 0))
+    }
     let listed: [Int] = partitions.indices.filter { partitions[$0].isSurveyed || !partitions[$0].eligible.isEmpty }
     writer.u16(UInt16(listed.count))
     for index in listed {
@@ -167,7 +169,12 @@ extension Topology {
   private mutating func readLevel4(from reader: inout BeaconReader) throws(BeaconError) {
     recordedFloor = try reader.u8()
     guard 1...2 ~= recordedFloor else { throw .malformed }
-    for slot in members.indices where members[slot] != nil { members[slot]!.isLeavingWhileDown = try reader.flag() }
+    for case (let slot, let member?) in members.enumerated() {
+      let flags: UInt8 = try reader.u8()
+      guard flags < 4 else { throw .malformed }
+      members[slot]!.isLeavingWhileDown = flags & 1 != 0
+      if flags & 2 != 0 { excluded.insert(member.id) }
+    }
     var previous: Int = -1
     for _ in 0..<(try reader.count16(atMost: partitions.count)) {
       let index: Int = Int(try reader.partition().rawValue)

@@ -168,6 +168,9 @@ package struct Topology: Equatable, Sendable {
   package internal(set) var disks: DiskLayout = DiskLayout()
   /// By slot; nil where nobody is.
   package internal(set) var members: [Member?]
+  /// From `Feature.exclusions` on: the members that an election of survivors took for dead. If they still run, their
+  /// logs may have diverged from this one, so they never take part again.
+  package internal(set) var excluded: Set<NodeID> = []
   /// The maps that have settings.
   package internal(set) var maps: [MapEntry] = []
   /// By partition.
@@ -277,7 +280,7 @@ package struct Topology: Equatable, Sendable {
       && dissolved == other.dissolved
       && recordedHistory == other.recordedHistory && remnantCount == other.remnantCount
       && members == other.members && maps == other.maps && recovery == other.recovery
-      && recordedFloor == other.recordedFloor && disks == other.disks
+      && recordedFloor == other.recordedFloor && disks == other.disks && excluded == other.excluded
   }
 
   // MARK: Changing

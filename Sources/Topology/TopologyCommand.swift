@@ -50,6 +50,11 @@ package enum TopologyCommand: Equatable, Sendable {
   case survey([PartitionID])
   /// Needs `Feature.diskSets`.
   case disks(DiskLayout.Step)
+  /// Adds members to `Topology.excluded`. Needs `Feature.exclusions`.
+  case exclude([NodeID])
+
+  /// The most members in one `exclude`, so that it fits into a datagram.
+  package static let maximumExclusions: Int = 32
 
   /// What a member tells of itself besides what its JOIN has; see `Member`.
   package struct Details: Equatable, Sendable {
@@ -197,6 +202,7 @@ extension Topology {
     case .setLevel(let level): return setLevel(level)
     case .setFloor(let floor): return setFloor(floor)
     case .requestLeave(let id): return requestLeave(id)
+    case .exclude(let ids): return forEach(ids) { $0.exclude($1) }
     case .survey(let partitions): return forEach(partitions) { $0.survey(Int($1.rawValue)) }
     case .describe(let id, let details): return describe(id, details)
     case .skipEpochs(let count, let time): return skipEpochs(count, since: time)
@@ -282,8 +288,13 @@ extension Topology {
       }
     }
     members[Int(slot)] = nil
+    excluded.remove(id)
     while let last = members.last, last == nil { members.removeLast() }
     return true
+  }
+
+  private mutating func exclude(_ id: NodeID) -> Bool {
+    permits(.exclusions) && slot(of: id) != nil && excluded.insert(id).inserted
   }
 
   /// Whether a member may be made an owner or a candidate. Its end may stand in the log before an entry that was

@@ -129,6 +129,55 @@ struct SurvivorTests {
     #expect(street.nodes[0].leads(street.now))
   }
 
+  /// Cuts one of three nodes off, and lets it continue alone while the other two still run. Returns it and the others.
+  private func split(_ street: inout Street, isolatesLeader: Bool) throws -> (alone: Int, others: [Int]) {
+    let alone = try #require(street.nodes.firstIndex { ($0.leader == $0.id) == isolatesLeader })
+    let others = (0..<3).filter { $0 != alone }
+    for other in others { street.cut(alone, other) }
+    street.run(milliseconds: 5000)
+    for other in others { street.nodes[alone].giveUp(Street.id(other), now: street.now) }
+    try street.run { $0.nodes[alone].leader == Street.id(alone) }
+    return (alone, others)
+  }
+
+  @Test(
+    "a majority that was given up by mistake stays a cluster of its own, however soon it is heard again",
+    arguments: [0, 300, 1000, 3000], [true, false])
+  func mistakenlyGivenUp(milliseconds: Int, isolatesLeader: Bool) throws {
+    var street = try Street.written(3)
+    let (alone, others) = try split(&street, isolatesLeader: isolatesLeader)
+    let leaders = street.nodes.map(\.leader)
+    street.run(milliseconds: milliseconds)
+    street.cut = []
+    street.run(milliseconds: 10_000)
+    #expect(street.nodes.map(\.leader) == leaders && street.nodes.allSatisfy { $0.restart == nil })
+    #expect(street.nodes[alone].topology!.memberCount == 1 && street.nodes[alone].rivals.all.count == 1)
+    #expect(street.areOne(others) && street.nodes[others[0]].rivals.all.count == 1)
+  }
+
+  @Test("a member that the survivors did without restarts instead of following them", arguments: [0, 300, 1000, 3000])
+  func returnsAfterElection(milliseconds: Int) throws {
+    var street = try Street.written(3)
+    let (alone, others) = try split(&street, isolatesLeader: false)
+    street.dead = [others[0]]
+    street.run(milliseconds: milliseconds)
+    street.cut = []
+    try street.run { $0.nodes[others[1]].restart != nil || $0.nodes[others[1]].leader == Street.id(alone) }
+    #expect(street.nodes[others[1]].restart == .evicted && street.nodes[alone].leader == Street.id(alone))
+  }
+
+  @Test("an exclusion is part of the snapshot, and ends with the member's removal")
+  func exclusionIsReplicated() throws {
+    var street = try Street.written(3)
+    let (alone, others) = try split(&street, isolatesLeader: false)
+    let ids = others.map(Street.id)
+    let topology = try #require(street.nodes[alone].topology)
+    #expect(try Topology(decoding: topology.encoded()).excluded == Set(ids))
+    #expect(try TopologyCommand(decoding: TopologyCommand.exclude(ids).encoded()) == .exclude(ids))
+    try street.run { $0.nodes[alone].topology!.memberCount == 1 }
+    #expect(street.nodes[alone].topology!.excluded.isEmpty)
+  }
+
   @Test("epochs that only the dead saw are skipped, unless a bug is planted", arguments: [false, true])
   func unseenEpochs(isPlanted: Bool) throws {
     var street = try Street.written(3, mutation: isPlanted ? .skipsNoEpochs : nil)

@@ -138,18 +138,19 @@ import struct Engine.Core
     #expect(hasExited && world.checker.violation == nil && run.checksOrigin)
   }
 
-  @Test("kvd recover on a node that is only cut off does not harm the majority")
-  func mistakenRecovery() {
+  @Test("kvd recover on a node that is only cut off does not harm the majority", arguments: [0, 400, 1000, 8000])
+  func mistakenRecovery(millisecondsUntilHealed: UInt64) {
     var world: World = cluster().0
     (world.workload.isOver, world.checker.allowsSplit) = (true, true)
     let ids = (0..<3).map { world.hosts[$0].control!.id }
     let cut: Int = world.network.begin([(0, 1), (1, 0), (0, 2), (2, 0)])
     world.advance(5000)
     for id in ids[1...] { world.hosts[0].control!.giveUp(id, now: world.hosts[0].clock(world.now)) }
-    world.advance(8000)
-    #expect(world.isReady(0))
+    let leadsAlone: Bool = world.wait(seconds: 10) { $0.hosts[0].control?.leader == ids[0] }
+    world.advance(millisecondsUntilHealed)
+    #expect(leadsAlone && (millisecondsUntilHealed < 8000 || world.isReady(0)))
     world.network.end(cut)
-    world.advance(8000)
+    world.advance(12_000)
     #expect((0..<3).map { world.hosts[$0].control?.id } == ids && (0..<3).map(world.isReady) == [false, true, true])
   }
 

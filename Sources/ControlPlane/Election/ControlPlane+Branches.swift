@@ -5,6 +5,22 @@ import Wire
 // Survivors keep their cluster's id. If the members that they took for dead have continued too, the cluster has two
 // branches, whose logs must never mix. They treat each other as rivals.
 extension ControlPlane {
+  /// Whether survivors have elected a leader without this member. Raft's messages must then pass in neither direction.
+  /// That leader does not wait for the entry to be committed.
+  func isExcluded(_ node: NodeID) -> Bool {
+    guard parts.hasTopology else { return false }
+    if parts.topology.excluded.contains(node) { return true }
+    guard parts.raft.role == .leader, !parts.raft.isSettled else { return false }
+    return pendingCommands.contains { if case .exclude(let ids) = $0.command { ids.contains(node) } else { false } }
+  }
+
+  /// Drops a datagram of an excluded member, and answers its pings with the notice that makes it restart unless it has
+  /// a leader.
+  func refuse(excluded beacon: Beacon, _ address: PeerAddress, _ now: UInt64) {
+    if case .ping = beacon.body { sendEviction(to: beacon.source, at: address) }
+    ignore(.stranger, address, now)
+  }
+
   /// Whether a datagram that could change this node's log or remove the node must be dropped.
   ///
   /// A node needs no orders from strangers while it has a leader. One that was removed, or that lags behind a new

@@ -58,8 +58,9 @@ extension ControlPlane {
       parts.raft.dropVoters(from: removal.index)
     }
     guard survivors != parts.raft.survivors else { return }
+    let opening: [TopologyCommand] = exclusions(beside: survivors) + [skippedEpochs(now)].compactMap(\.self)
     parts.raft.rely(
-      on: survivors, opening: skippedEpochs(now)?.encoded(), minimumVoters: Int(parts.topology.writeFloor))
+      on: survivors, opening: opening.map { $0.encoded() }, minimumVoters: Int(parts.topology.writeFloor))
   }
 
   /// Whether this leaver may have yielded its vote ★. The sole voter may since have admitted members that no survivor
@@ -75,6 +76,15 @@ extension ControlPlane {
     return parts.topology.members.contains { $0?.state == .down && !$0!.hasAskedToLeave && !voters.contains($0!.id) }
   }
 
+  /// The commands that make the election final for the members that it takes for dead.
+  private func exclusions(beside survivors: [NodeID]) -> [TopologyCommand] {
+    guard parts.topology.permits(.exclusions) else { return [] }
+    let dead: [NodeID] = (parts.topology.members.compactMap(\.self) + pendingMembers)
+      .filter { !survivors.contains($0.id) && isDead($0, parts.topology) }.map(\.id)
+    let limit: Int = TopologyCommand.maximumExclusions
+    return stride(from: 0, to: dead.count, by: limit).map { .exclude(Array(dead[$0...].prefix(limit))) }
+  }
+
   /// The dead may have gone on without the survivors, and given values revisions that clients still have. Those must
   /// not come again, nor lower ones.
   private func skippedEpochs(_ now: UInt64) -> TopologyCommand? {
@@ -85,7 +95,7 @@ extension ControlPlane {
   }
 
   /// The commands that the log has beyond the topology. They may have been committed.
-  private var pendingCommands: [(index: LogIndex, command: TopologyCommand)] {
+  var pendingCommands: [(index: LogIndex, command: TopologyCommand)] {
     (0..<parts.raft.lastIndex.distance(from: parts.raft.applied)).compactMap { offset in
       let index: LogIndex = parts.raft.applied.advanced(by: offset + 1)
       guard let entry = parts.raft.entry(at: index), entry.kind == .command else { return nil }

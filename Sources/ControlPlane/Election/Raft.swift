@@ -42,8 +42,8 @@ package struct Raft: Sendable {
   /// Where most voters are dead for good: all members that may be alive, this node too. Only all of them together elect
   /// a leader then, which makes some of them the voters (Survivors.tla: `Rest`). Empty otherwise.
   package internal(set) var survivors: [NodeID] = []
-  /// A command that such a leader puts before its first entry, so that nobody holds a lease without it.
-  private var opening: [UInt8]?
+  /// The commands that such a leader puts before its first entry, so that nobody holds a lease without them.
+  private var opening: [[UInt8]] = []
   /// How many survivors such a leader makes voters at least, if there are so many.
   private var minimumVoters: Int = 1
   /// Whether this node was elected like that when it led last.
@@ -323,7 +323,7 @@ package struct Raft: Sendable {
   }
 
   /// Has these elect the leader, all of them, instead of the voters; none for the voters.
-  mutating func rely(on survivors: [NodeID], opening: [UInt8]? = nil, minimumVoters: Int = 1) {
+  mutating func rely(on survivors: [NodeID], opening: [[UInt8]] = [], minimumVoters: Int = 1) {
     guard role != .leader else { return }
     // Votes that were asked for before are of others.
     if role != .follower { role = .follower }
@@ -362,7 +362,7 @@ package struct Raft: Sendable {
       voters = Array(next.prefix(max(minimumVoters, Planner.voterCount(next.count))))
       first = LogEntry(term: term, kind: .voters, payload: RaftLog.payload(voters))
       survivors = []
-      if let opening { log.append(LogEntry(term: term, kind: .command, payload: opening)) }
+      for command in opening { log.append(LogEntry(term: term, kind: .command, payload: command)) }
     }
     firstIndex = log.lastIndex.next
     update(voters.map { ($0, true) }, now)

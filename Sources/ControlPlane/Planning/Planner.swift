@@ -247,9 +247,9 @@ extension ControlPlane {
 
   /// Whether a member that is down was replaced: another node, which is active, has its address, so its process is gone
   /// for good, and partitions need not wait for it to get their copies back. The same where one that seeks a cluster is
-  /// heard there, and where an operator gave it up.
+  /// heard there, where an operator gave it up, and where survivors have excluded it.
   func isReplaced(_ member: Member, _ topology: Topology) -> Bool {
-    successors.prove(member.id)
+    successors.prove(member.id) || topology.excluded.contains(member.id)
       || member.peer != .none
         && topology.members.contains { $0?.state == .active && $0?.id != member.id && $0?.peer == member.peer }
       || member.journal != .none && member.id != id && health(of: member.id) != .healthy

@@ -6,7 +6,7 @@ import Wire
 
 /// `POST /v1/recover`: an operator declares that members are permanently lost, which the cluster cannot prove itself.
 ///
-/// The node that receives the request treats them as dead until it hears from them, and notifies the leader. If there
+/// The node that receives the request treats them as dead (`ControlPlane.giveUp`), and notifies the leader. If there
 /// is no leader, every remaining node must receive the request; `kvd recover` does that.
 struct RecoveryRequest {
   /// The names or ids of the lost members.
