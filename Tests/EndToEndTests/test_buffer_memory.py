@@ -50,6 +50,22 @@ def test_stalled_clients_stay_within_the_headroom(start, load, cores):
     assert statuses(node, requests(0)[:1]) == [200], "the memory is released"
 
 
+def test_batches_behind_unread_responses_do_not_hold_up_other_uploads(start):
+    node = full_node(start, 8)
+    operations = json.dumps([{"op": "get", "map": "m", "key": str(number % 500)} for number in range(2000)])
+    with ExitStack() as stack:
+        unsent = {}
+        for _ in range(40):
+            client = stack.enter_context(node.connect(receive_buffer=4096)).socket
+            client.setblocking(False)
+            unsent[client] = memoryview(request("POST", "/v1/batch", operations.ljust(900_000).encode()))
+        send_until_stalled(node, unsent)
+        assert any(unsent.values()) or metric(node, 'kvd_memory_bytes{kind="bodies"}') > 4 << 20, "batches wait"
+        assert node.call("DELETE", "/v1/maps/m/large").status == 204
+        # Unlike a PUT, an append needs a buffer on every core. It gets 503 if it has to wait for one.
+        assert node.call("POST", "/v1/maps/m/large?op=append&timeout=2s", bytes(200_000)).status == 201
+
+
 def test_requests_that_wait_for_memory_are_all_answered(start):
     def run(requests):
         with node.connect() as connection:

@@ -53,7 +53,7 @@ extension CoreLedger {
       cores[core].report(usage)
       let account = MemoryAccount.allCases[Int(chance.below(UInt64(MemoryAccount.allCases.count)))]
       usage[account] = max(usage[account], cores[core].limits[account])
-      let pool = BufferPool.allCases[Int(chance.below(4))]
+      let pool = BufferPool.allCases[chance.below(BufferPool.allCases.count)]
       if shared.ledger.reserve(1 << 20, in: pool, core: 0) { usage[.transit] += 1 << 20 }
       if shared.ledger.usage[.transit] < shared.ledger.transitLimit { usage[.transit] += 64 << 10 }
       cores[core].report(usage)

@@ -243,7 +243,7 @@ struct BodyState: ~Copyable {
   var remaining: Int
   var decoder = ChunkedDecoder()
   var received = 0
-  /// For `collected`, in `BufferPool.bodies`.
+  /// For `collected`, in `BufferPool.bodies` or `batchBodies`.
   var reservation: Reservation = Reservation()
   var isComplete = false
   /// Monotonic nanoseconds when the head came.

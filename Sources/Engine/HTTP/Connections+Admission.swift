@@ -21,7 +21,9 @@ extension Connections {
     // A shard receives values straight into its store.
     let isStored: Bool = head.pointee.method == .put && !shard.partitions.isEmpty
     return length > Limits.largeValue && !isStored
-      && mustWait(connection, request: (head, bytes), for: min(length, memory.largestBodyClaim), in: .bodies, &shard)
+      && mustWait(
+        connection, request: (head, bytes), for: min(length, memory.largestBodyClaim),
+        in: endpoints.bodyPool(head, bytes), &shard)
   }
 
   /// For the next `count` bytes of a body.
@@ -43,8 +45,9 @@ extension Connections {
     let isStored: Bool = body.pointee.staged != nil && !shard.partitions.isEmpty
     if length > Limits.largeValue, body.pointee.reservation.granted == 0, !isStored {
       let bytes: Int = min(isChunked ? min(body.pointee.limit.bytes, 1 << 20) : length, memory.largestBodyClaim)
-      if mustWait(connection, request: request, for: bytes, in: .bodies, &shard) { return true }
-      memory.takeGrant(in: .bodies, for: .connection(connection.pointee.id), into: &body.pointee.reservation)
+      let pool: BufferPool = endpoints.bodyPool(request.head, request.bytes)
+      if mustWait(connection, request: request, for: bytes, in: pool, &shard) { return true }
+      memory.takeGrant(in: pool, for: .connection(connection.pointee.id), into: &body.pointee.reservation)
     }
     return (isChunked || count >= body.pointee.remaining)
       && endpoints.isBatch(request.head, request.bytes)
@@ -80,6 +83,11 @@ extension Connections {
 }
 
 extension EndpointTable {
+  /// The pool in which a request reserves memory for its body.
+  func bodyPool(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) -> BufferPool {
+    isBatch(head, bytes) ? .batchBodies : .bodies
+  }
+
   fileprivate func isBatch(_ head: UnsafePointer<RequestHead>, _ bytes: UnsafePointer<UInt8>) -> Bool {
     guard head.pointee.method == .post,
       case .endpoint(let endpoint) = Resource.route(.init(start: bytes, slice: head.pointee.path), self)

@@ -42,7 +42,7 @@ extension Core {
           // The connection's other requests go on.
           connections.uploads.refuseNext(of: id)
         } else if isLate, !connection.pointee.isLast {
-          fail(connection, .overloaded, route: pool == .batches ? .batch : .other)
+          fail(connection, .overloaded, route: pool == .batches || pool == .batchBodies ? .batch : .other)
         }
         connections.dequeue(connection)
         resumeBlocked()

@@ -31,7 +31,8 @@ extension Core {
         remaining: head.pointee.chunked ? 0 : head.pointee.contentLength, started: monotonic))
     body.pointee.timeout = plan.timeout
     if head.pointee.chunked { connections.uploads.count(pages: plan.staged?.pageCount ?? 0, of: body) }
-    connections.memory.takeGrant(in: .bodies, for: .connection(connection.pointee.id), into: &body.pointee.reservation)
+    connections.memory.takeGrant(
+      in: endpointTable.bodyPool(head, bytes), for: .connection(connection.pointee.id), into: &body.pointee.reservation)
     connection.pointee.body = body
     connections.enter(connection, .body, &shard)
     if head.pointee.expectContinue { writeContinue(connection) }

@@ -3,7 +3,7 @@ import Basics
 /// A kind of large buffer outside the store. Each has its own limit, so a request that holds one kind can wait for
 /// another without deadlock.
 package enum BufferPool: Int, CaseIterable, Sendable {
-  /// Request bodies that are being received.
+  /// Request bodies that are being received, except those of batches.
   case bodies
   /// Batches in progress, and their unsent responses.
   case batches
@@ -11,6 +11,11 @@ package enum BufferPool: Int, CaseIterable, Sendable {
   case pages
   /// Large frames that are being received. They do not queue behind bodies, which may be much longer.
   case frames
+  /// The bodies of batches. They are kept while their batches wait, which must not hold up other uploads.
+  case batchBodies
+
+  /// Whether it holds requests that clients are still sending.
+  var holdsUploads: Bool { self != .batches && self != .pages }
 }
 
 /// Which buffers of stalled clients a node needs back.
@@ -55,7 +60,8 @@ package struct MemoryLedger: Sendable {
   var usage: MemoryUsage = MemoryUsage()
   /// By how much the resident memory differed from the accounts at the last sample.
   private var untracked: Int = 0
-  private var reserved: SIMD4<Int> = .zero
+  /// By pool.
+  private var reserved: SIMD8<Int> = .zero
   /// By pool, in the order of their turns.
   private var waitingCores: [[Int]] = BufferPool.allCases.map { _ in [] }
 
@@ -100,10 +106,10 @@ package struct MemoryLedger: Sendable {
   func excess(of pool: BufferPool) -> Int {
     let bytes: Int = reserved[pool.rawValue]
     let own: Int = bytes - min(maximumPool, max(BudgetPlan.minimumPool, bytes + available(to: .transit)))
-    guard pool == .bodies || pool == .frames else { return own }
+    guard pool.holdsUploads else { return own }
     let paced: Int = max(own, bytes + usage.unstored - maximumPool)
     // A body may cause a response that cannot wait, as a worker's reply does.
-    return pool == .bodies ? max(paced, usage[.transit] - transitLimit) : paced
+    return pool == .frames ? paced : max(paced, usage[.transit] - transitLimit)
   }
 
   /// What each pool may take of `--memory` while the data is far from needing it.
@@ -113,7 +119,7 @@ package struct MemoryLedger: Sendable {
   /// The limit of the transit account. Reservations alone never reach it.
   var transitLimit: Int {
     let sum: Int = reserved.wrappedSum()
-    let minimum: Int = sum + plan.minimum(of: .transit) - reserved.scalarCount * BudgetPlan.minimumPool
+    let minimum: Int = sum + plan.minimum(of: .transit) - waitingCores.count * BudgetPlan.minimumPool
     let maximum: Int = max(3 * maximumPool, sum + maximumPool)
     return min(maximum, max(minimum, max(sum, usage[.transit]) + available(to: .transit)))
   }
@@ -123,7 +129,7 @@ package struct MemoryLedger: Sendable {
       // Reservations have limits of their own.
       isHeapShort: usage[.transit] * 4 > transitLimit * 3 && usage[.transit] > reserved.wrappedSum(),
       isStoreShort: usage.pinned > plan.memory / 8 && borrowedBytes == 0,
-      areUploadsWaiting: [BufferPool.bodies, .frames].contains { !waitingCores[$0.rawValue].isEmpty })
+      areUploadsWaiting: BufferPool.allCases.contains { $0.holdsUploads && !waitingCores[$0.rawValue].isEmpty })
   }
 
   /// Reserves bytes, or else queues the core until it succeeds or calls `stopWaiting`.
