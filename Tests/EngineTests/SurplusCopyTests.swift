@@ -180,6 +180,24 @@ struct SurplusCopyTests {
     #expect(client.takeAnswers().map { $0.text.contains("\"\(scene.key)\"") } == [true])
   }
 
+  @Test("an emptied copy that is listed as synced answers no reads until it has caught up", arguments: [0, 1])
+  func emptiedCopy(core: Int) {
+    let scene = Scene(cores: 2)
+    let holder = scene.cluster.nodes[2]
+    let epoch = scene.cluster.topology.partitions[scene.partition].epoch
+    for message in [ReplicationMessage.open, .start(resets: true, next: Offset(1), EpochHistory())] {
+      holder.cores[0].receive(message, epoch, partition: scene.partition)
+    }
+    #expect(holder.cores[0].shard.store.count(of: scene.id) == 0)
+    #expect(scene.ask(2, "GET", "/\(scene.key)", core: core).text == "value")
+
+    #expect(scene.ask(0, "PUT", "/\(scene.key)", body: "later").status == 200)
+    scene.cluster.advance(3_000)
+    scene.cluster.hold(0, 2)
+    scene.cluster.hold(1, 2)
+    #expect(scene.ask(2, "GET", "/\(scene.key)", core: core).text == "later")
+  }
+
   @Test("many copies are dropped over several turns")
   func spread() {
     let cluster = TestCluster(4, factor: 3, owner: 0)
@@ -205,5 +223,12 @@ struct SurplusCopyTests {
       before = held()
     }
     #expect(before == 0)
+  }
+}
+
+extension Core {
+  /// Takes a message of the first member, on a stream that it knows nothing of.
+  fileprivate mutating func receive(_ message: ReplicationMessage, _ epoch: Epoch, partition: Int) {
+    _ = replicator.receive(message, epoch, 999, 0, partition - shard.partitions.lowerBound, &shard)
   }
 }

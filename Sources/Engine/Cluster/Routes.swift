@@ -42,6 +42,11 @@ package struct Routes: ~Copyable {
   /// The partitions that this node owns, and those whose route `isReadable`.
   package private(set) var owned: PartitionSet = .all
   package private(set) var readable: PartitionSet = .all
+  /// This core's partitions whose copy was emptied, and has not caught up since. Such a copy answers no reads, even if
+  /// the topology still lists it as synced. Other cores don't know that, so this core passes their reads on.
+  private(set) var emptied: PartitionSet = PartitionSet()
+  /// The partitions of which the topology says that this node has a complete copy.
+  private var synced: PartitionSet = .all
   /// The topology they were made of: its version, its members and partitions' entries, and which link leads to which
   /// member.
   package var version: UInt64 = 0
@@ -69,7 +74,8 @@ package struct Routes: ~Copyable {
     }
     for partition in changed {
       if table[partition].owner == Routes.own { owned.insert(partition) } else { owned.remove(partition) }
-      if table[partition].isReadable { readable.insert(partition) } else { readable.remove(partition) }
+      if table[partition].isReadable { synced.insert(partition) } else { synced.remove(partition) }
+      updateReadable(partition)
     }
     isRouted = owned != .all
     hasPeers = isRouted || topology.memberCount > 1
@@ -77,6 +83,27 @@ package struct Routes: ~Copyable {
     members = topology.members
     entries = topology.partitions
     return changed
+  }
+
+  /// Stops reads from the copy of a partition.
+  mutating func noteEmptied(_ partition: Int) {
+    emptied.insert(partition)
+    updateReadable(partition)
+  }
+
+  /// Resumes reads from the emptied copies that are synced and have caught up.
+  mutating func noteRefilled(where hasCaughtUp: (Int) -> Bool) {
+    emptied.intersection(synced).visit { partition in
+      guard hasCaughtUp(partition) else { return }
+      emptied.remove(partition)
+      updateReadable(partition)
+    }
+  }
+
+  private mutating func updateReadable(_ partition: Int) {
+    let isReadable: Bool = owned.contains(partition) || synced.contains(partition) && !emptied.contains(partition)
+    table[partition].isReadable = isReadable
+    if isReadable { readable.insert(partition) } else { readable.remove(partition) }
   }
 
   /// The partitions whose entries aren't what they were in the topology before: while partitions move, each topology

@@ -160,12 +160,12 @@ extension Core {
   }
 
   /// Whether an operation that was sent to this core may have to go on to another node. Besides ordered operations,
-  /// that is a read that an older topology routed to a copy that has been dropped since.
+  /// that is a read of a copy that has been emptied, which other cores and nodes may not know.
   private func mayBeRemote(_ operation: UnsafePointer<Operation>) -> Bool {
     let (kind, partition) = (operation.pointee.kind, operation.pointee.key.partition)
     if !operation.pointee.isRelayed, kind.isOrdered || operation.pointee.key.isCached && !kind.isWrite { return true }
     return (kind == .get || kind == .pointerGet || kind == .list || kind == .listValues)
-      && shard.partitions.contains(Int(partition.rawValue)) && replicator.hasDroppedCopy(shard.part(partition))
+      && shard.cluster.routes.emptied.contains(Int(partition.rawValue))
   }
 }
 

@@ -40,8 +40,6 @@ struct SurplusCopies {
   private var serial: UInt32 = 0
   /// Copies that their owners have released.
   private var released = PartitionSet()
-  /// Copies that were dropped, and have not been in the synced set since.
-  private(set) var dropped = PartitionSet()
   /// No release is requested before this time (monotonic nanoseconds); `.max` while the node is down.
   private var keepsUntil: UInt64 = 0
 
@@ -101,14 +99,10 @@ struct SurplusCopies {
       guard tickets.removeValue(forKey: part)?.version == parts[part].entry.version, parts[part].isSurplus else {
         continue
       }
-      dropped.insert(part)
       return part
     }
     return nil
   }
-
-  /// Notes that the node is in a partition's synced set.
-  mutating func noteSynced(_ part: Int) { dropped.remove(part) }
 }
 
 extension PartitionReplication {

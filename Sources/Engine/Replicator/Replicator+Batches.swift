@@ -71,7 +71,7 @@ extension Replicator {
           fallShort(of: first.offset, part, error, &shard)
         } else {
           // The whole partition is fetched again, as in `truncate`.
-          shard.store.reset(id)
+          shard.emptyCopy(of: id)
           state[part].replica.reset()
           state.noteFailure(StallReason(error), part)
         }

@@ -41,6 +41,7 @@ extension Replicator {
     for partition in concernsAll ? Array(shard.partitions) : changed where shard.partitions.contains(partition) {
       adopt(topology.partitions[partition], partition, slot, hasCaches: hasCaches, &shard)
     }
+    shard.resumeReadsFromRefilledCopies()
     if !state.wasComplete, !changed.isEmpty { state.wasComplete = holdsItsShare(of: topology, shard) }
     handOverMore(&shard)
     reportSync(&shard)
@@ -92,9 +93,7 @@ extension Replicator {
       deposed.append($0)
     }
     state[part].owner?.limitWanted(to: state.copies)
-    if change.resetsLog {
-      shard.store.reset(id)
-    }
+    if change.resetsLog { shard.emptyCopy(of: id) }
     if state[part].isOwner != wasOwner || entry.epoch > epoch {
       state.hasOtherOwners = true
       // No further commit will wake pending operations here, so they are routed again.
@@ -240,6 +239,7 @@ extension Replicator {
     state.retained.remove { shard.hasReached($0) }
     reportSync(&shard)
     dropReleasedCopies(&shard, &results)
+    shard.resumeReadsFromRefilledCopies()
     if shard.monotonic >= state.nextReview, let own = state.slot {
       state.nextReview = shard.monotonic + SurplusCopies.interval
       requestReleases(own, &shard, &results)
@@ -295,11 +295,7 @@ extension Replicator {
     #endif
     for part in 0..<shard.partitions.count {
       let copy = state.parts! + part
-      if copy.pointee.entry.synced.contains(own) {
-        state.surplus.noteSynced(part)
-        continue
-      }
-      guard state.surplus.mayReview(now: shard.monotonic),
+      guard !copy.pointee.entry.synced.contains(own), state.surplus.mayReview(now: shard.monotonic),
         holdsData(of: part + shard.partitions.lowerBound, shard, results),
         let ticket = state.surplus.review(part, copy),
         let owner = copy.pointee.entry.owner, state.isConnected(owner)
@@ -317,7 +313,7 @@ extension Replicator {
       guard let part = state.surplus.takeReleased(state.parts!) else { return }
       let id = shard.partition(part)
       bytes += shard.store.liveBytes(of: id)
-      shard.store.reset(id)
+      shard.emptyCopy(of: id)
       state[part].replica.reset()
       results.forget(id)
       shard.updateTombstoneFloor(of: shard.partition(part))

@@ -247,7 +247,7 @@ extension Replicator {
     switch action {
     case .nothing, .append: break
     case .reset:
-      shard.store.reset(id)
+      shard.emptyCopy(of: id)
     case .truncate(let offset):
       truncate(id, behind: offset, part, &shard)
     }
@@ -279,7 +279,7 @@ extension Replicator {
     }
     // Out of memory even for truncation: fetch the whole partition again. The owner detects this from the position.
     if !isDone {
-      shard.store.reset(id)
+      shard.emptyCopy(of: id)
       state[part].replica.reset()
     }
   }

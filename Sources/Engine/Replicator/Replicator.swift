@@ -123,9 +123,6 @@ struct Replicator: ~Copyable {
   /// Notes that the next record of a partition could not be stored.
   mutating func noteFailure(_ reason: StallReason, _ part: Int) { state.noteFailure(reason, part) }
 
-  /// Whether this node has dropped its copy of a partition, which an older topology may still route reads to.
-  func hasDroppedCopy(_ part: Int) -> Bool { state.surplus.dropped.contains(part) }
-
   /// The partitions' requests to the control plane; nil if they have not changed.
   @inline(__always)
   mutating func takePartitionRequests() -> [PartitionRequest]? {

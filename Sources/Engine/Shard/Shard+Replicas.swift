@@ -66,6 +66,19 @@ extension Shard {
     return (wanted.epoch, wanted.offset) < (store.epoch(of: partition), store.nextOffset(of: partition))
   }
 
+  /// Removes all records from this core's copy of a partition, which answers no reads until it has caught up again.
+  mutating func emptyCopy(of partition: PartitionID) {
+    store.reset(partition)
+    cluster.routes.noteEmptied(Int(partition.rawValue))
+  }
+
+  /// Lets emptied copies answer reads again once they have caught up.
+  mutating func resumeReadsFromRefilledCopies() {
+    guard let replicas else { return }
+    let first: Int = partitions.lowerBound
+    cluster.routes.noteRefilled { !replicas[$0 - first].replica.hasGaps }
+  }
+
   /// How stale a read from this core's copy of a partition may be.
   func staleness(of partition: PartitionID) -> Staleness {
     if !cluster.hasLease { return .cutOff }

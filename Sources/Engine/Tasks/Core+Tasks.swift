@@ -98,14 +98,12 @@ extension Core {
   }
 
   private mutating func list(_ slice: FrameListing, _ query: CoreQuery) -> OperationResult {
-    // An older topology may have routed it to a copy that has been dropped since. An empty page has it routed again.
+    // Another core may have routed it to a copy that has been emptied. An empty page has it routed again.
     var page = ListingPage(slots: 1, partition: slice.partition, tag: slice.tag)
     var keys: [UInt8] = []
-    let spansDroppedCopy = shard.partitions.clamped(to: Int(slice.partition)..<Int(max(slice.partition, slice.end)))
-      .contains {
-        replicator.hasDroppedCopy($0 - shard.partitions.lowerBound) && !shard.cluster.routes.table[$0].isReadable
-      }
-    if !spansDroppedCopy {
+    let spansEmptiedCopy = shard.partitions.clamped(to: Int(slice.partition)..<Int(max(slice.partition, slice.end)))
+      .contains { shard.cluster.routes.emptied.contains($0) && !shard.cluster.routes.table[$0].isReadable }
+    if !spansEmptiedCopy {
       let (map, prefix) = (shard.turn.scratch.copy(query.map), shard.turn.scratch.copy(query.prefix))
       page = keyspace.listHere(
         map: map, prefix: prefix, slice, options: shard.turn.scratch.copy(query.options), into: &keys, &shard)
