@@ -97,7 +97,23 @@ import Wire
   }
 
   private func history(_ generations: [UInt32], id: UInt32 = 1, end: UInt64 = .max) -> DataHistory {
-    DataHistory(generations.map { DataHistory.Run(generation: $0, id: id, end: $0 == rank.generation ? end : .max) })
+    DataHistory(
+      generations.map {
+        DataHistory.Run(generation: $0, id: $0 == generations.last ? 0 : id, end: $0 == rank.generation ? end : .max)
+      })
+  }
+
+  @Test("nor if it is from an earlier run of a directory that has forgotten the other one's run")
+  func forgottenAncestry() {
+    var group = ControlGroup()
+    let newer = SnapshotRank(generation: 17, time: .max)
+    var states = [state(0, rank, known: rank, keepers: [1]), state(1, newer, known: newer, keepers: [1])]
+    states[0].history = history([7, 0])
+    states[1].history = history((8...20).reversed()).ancestry(of: newer.generation)
+    for state in states { start(state, in: &group) }
+    group.run(milliseconds: 10_000)
+    #expect(group.nodes.allSatisfy { !$0.hasCluster })
+    #expect(group.nodes[1].waiting?.sentence.contains("different history") == true)
   }
 
   @Test(

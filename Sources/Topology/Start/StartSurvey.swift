@@ -413,6 +413,6 @@ extension DataHistory {
     if continues(offer.equivalentGeneration) {
       return false
     }
-    return !(contains(latest, run: offer.run) ?? (runs.count < Self.maximumRuns))
+    return !(contains(latest, run: offer.run) ?? !hasForgottenRuns)
   }
 }
