@@ -4,6 +4,7 @@ import contextlib
 import resource
 import shutil
 import signal
+import time
 
 import pytest
 
@@ -35,6 +36,32 @@ def test_a_minority_of_a_stopped_cluster_waits_and_a_majority_keeps_the_revision
     second, = site.start(1)
     assert second.call("DELETE", "/lock?sync=true", None, {"If-Match": revision}).status == 204
     assert restored(second)["final"]
+
+
+def test_a_pause_does_not_shorten_the_wait_for_a_late_member(site):
+    nodes = site.start(0, 1, 2)
+    put(nodes[0], "/k?sync=true", b"v")
+    kill(nodes)
+    began = time.monotonic()
+    nodes = site.start(0, 1, is_ready=False)
+
+    def are_both_members():
+        nonlocal began
+        asked = time.monotonic()
+        if len(nodes[0].call("GET", "/v1/cluster").json()["members"]) == 2:
+            return True
+        began = asked
+
+    until(are_both_members, "both are in a cluster", 20)
+    for node in nodes:
+        node.send_signal(signal.SIGSTOP)
+    paused = time.monotonic()
+    lasts(2.5)
+    resumed = time.monotonic()
+    for node in nodes:
+        node.send_signal(signal.SIGCONT)
+    until(lambda: is_serving(nodes[0]), "it is ready", 20)
+    assert paused - began + time.monotonic() - resumed > 1.8
 
 
 @pytest.mark.parametrize("every", ["1h", "off"])

@@ -10,6 +10,9 @@ extension ControlPlane {
     timers.discount(stall: stall)
   }
 
+  /// The recent periods in which this member did not run.
+  package var stalls: StallHistory { parts.hasRaft ? parts.raft.stalls : StallHistory() }
+
   /// Whether this member has run for `timeout` since `start`.
   func hasRun(for timeout: UInt64, since start: UInt64, _ now: UInt64) -> Bool {
     now >= parts.raft.stalls.deadline(timeout, after: start)

@@ -82,9 +82,11 @@ struct Restorer {
       && previous?.writeFloor ?? 1 > 1 && topology.members.count { $0?.hasAskedToLeave == false } > 1
   }
 
-  /// Whether missing members have had time to start, and can no longer hold leases.
-  private func isGraceOver(_ now: UInt64) -> Bool {
-    now >= membership.since + Self.grace * UInt64(previous?.largestTimeoutScale ?? 1)
+  /// Whether missing members have had time to start, and can no longer hold leases. A pause of this node does not
+  /// count, since it could not have heard them.
+  private func isGraceOver(_ context: StorageContext) -> Bool {
+    let grace: UInt64 = Self.grace * UInt64(previous?.largestTimeoutScale ?? 1)
+    return context.now >= context.stalls.deadline(grace, after: membership.since)
   }
 
   /// Returns whether the snapshots are verified, and has that done otherwise.
@@ -105,7 +107,7 @@ struct Restorer {
         of: previous, in: topology, journal: isUsable ? topology.member(context.node)?.journal : nil,
         trustsUnsealed: bug.is(.trustsUnsealedJournals))
     }
-    let awaitsJournals: Bool = acceptsJournals && previous?.memberCount != 1 && !isGraceOver(context.now)
+    let awaitsJournals: Bool = acceptsJournals && previous?.memberCount != 1 && !isGraceOver(context)
     switch context.view.snapshots.decision(stop, isGraceOver: !awaitsJournals) {
     case .resume: if acceptsJournals { claimJournals(&context) }
     case .importSnapshot: claimImport(topology, &context)
@@ -192,7 +194,7 @@ struct Restorer {
     }
     let plan = RecoveryPlan(
       resuming: previous, in: topology, offers: offers, mayBranch: context.view.snapshots.mayBranch)
-    guard plan.hasEverybody || isGraceOver(context.now) else { return }
+    guard plan.hasEverybody || isGraceOver(context) else { return }
     if !topology.recovery.isForced, !context.view.snapshots.isForced {
       if let obstacle: String = plan.obstacle {
         if exchange(&loggedObstacle, with: obstacle) != obstacle {

@@ -154,7 +154,8 @@ struct Storage {
     if now > deadline, now - deadline > 10 * Self.interval { disk.noteProgress(now: now) }
     pollJournal(control, &output, now)
     var context = StorageContext(
-      view: view, time: control.clock.time(now), clockError: control.clock.error, now: now, disk: disk, output: output)
+      view: view, time: control.clock.time(now), clockError: control.clock.error, now: now, stalls: control.stalls,
+      disk: disk, output: output)
     if context.disk.isHung(now: now) { keeper?.noteHungDisk(&context) }
     if let topology = view.topology {
       stepJournal(topology, control, &context)
@@ -190,6 +191,7 @@ struct StorageContext {
   /// See `ClusterClock.error`.
   let clockError: Int64
   let now: UInt64
+  let stalls: StallHistory
   var disk: DiskQueue
   var output: NodeOutput
   var commands: [TopologyCommand] = []
