@@ -1,6 +1,8 @@
 """One name, one cluster: what nodes do that start while a cluster can't be found, joined or verified."""
 
+import json
 import secrets
+from collections import Counter
 
 import pytest
 
@@ -184,3 +186,11 @@ def test_a_waiting_node_does_not_pretend_to_be_empty(start):
     responses["/v1/batch"] = node.call("POST", "/v1/batch", '[{"op":"get","key":"key"}]')
     assert {target: one.status for target, one in responses.items()} == dict.fromkeys(responses, 503)
     assert all(b"still looking for its cluster" in one.body for one in responses.values())
+
+
+def test_a_new_cluster_accepts_the_largest_batch_as_its_first_write(cluster):
+    """Its partitions still wait for owners, and the batch has more operations than `limits.heldOperations`."""
+    nodes = cluster.start(cluster.network.hosts[:3], "--expect", "3")
+    puts = [{"op": "put", "key": f"key{number}", "value": "v"} for number in range(10_000)]
+    results = nodes[0].call("POST", "/v1/batch", json.dumps(puts)).json()
+    assert Counter(result.get("detail", result["status"]) for result in results) == {201: len(puts)}
