@@ -1,15 +1,14 @@
 """Paused processes and virtual machines, and --timeout-scale."""
 
-import shutil
 import signal
 import struct
-import subprocess
 import time
 from contextlib import contextmanager
 
 import pytest
 
-from node import ROOT, lasts, run_kvd, until
+from node import lasts, run_kvd, until
+from preloads import compile_library
 
 HOSTS = 3
 
@@ -36,15 +35,13 @@ def generations(cluster):
 @pytest.fixture
 def machines(cluster, tmp_path):
     """Three nodes, each with the file that sets its clocks back."""
-    library = tmp_path / "stopped_clocks.so"
-    subprocess.run([shutil.which("cc") or "clang", "-shared", "-fPIC", "-o", library,
-                    ROOT / "Tests/Support/stopped_clocks.c"], check=True)
+    library = compile_library("stopped_clocks", tmp_path)
     files = {}
     for host in cluster.network.hosts:
         file = tmp_path / host.port
         file.write_bytes(bytes(16))
         node, = cluster.start([host], "--expect", "3", is_ready=False,
-                              environment={"LD_PRELOAD": str(library), "STOPPED_CLOCKS": str(file)})
+                              environment={"LD_PRELOAD": library, "STOPPED_CLOCKS": str(file)})
         files[node] = file
     cluster.until_one()
     cluster.until_in_step(list(files))
