@@ -69,10 +69,10 @@ def get(node, key):
     return answer.body if answer.status == 200 else answer.status
 
 
-def write(node, value, count=2000):
+def write(node, value, count=2000, query=""):
     for first in range(0, count, 500):
         batch = json.dumps([{"op": "put", "key": f"k{n}", "value": value} for n in range(first, first + 500)])
-        assert all(result["status"] < 300 for result in node.call("POST", "/v1/batch", batch).json())
+        assert all(result["status"] < 300 for result in node.call("POST", f"/v1/batch{query}", batch).json())
 
 
 def values(node, count=2000):
