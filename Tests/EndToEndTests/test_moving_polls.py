@@ -7,8 +7,8 @@ import pytest
 from http1 import request
 from node import until
 
-HOSTS = 4
-PATHS = [f"/key{number}" for number in range(300)]
+HOSTS = 5
+PATHS = [f"/key{number}" for number in range(600)]
 
 
 def owners(node):
@@ -16,9 +16,9 @@ def owners(node):
 
 
 @pytest.mark.extended
-def test_long_polls_keep_waiting_while_a_node_joins(cluster):
-    *hosts, new_host = cluster.network.hosts
-    nodes = cluster.start(hosts, "--expect", "3", "--cores", "4")
+def test_long_polls_keep_waiting_while_nodes_join(cluster):
+    hosts = cluster.network.hosts
+    nodes = cluster.start(hosts[:3], "--expect", "3", "--cores", "4")
     cluster.until_in_step(nodes)
     revisions = [nodes[0].call("PUT", f"{path}?w=all", b"old").etag for path in PATHS]
     with ExitStack() as stack:
@@ -27,10 +27,11 @@ def test_long_polls_keep_waiting_while_a_node_joins(cluster):
             # The response to the first request shows that the node has read the poll.
             poll.send(request("GET", "/livez") + request("GET", f"{path}?wait=10m", None, {"If-None-Match": revision}))
             assert poll.response().status == 200
-        nodes += cluster.start([new_host], "--cores", "4")
-        until(lambda: cluster.is_balanced(nodes), "the new node has its share", 30)
-        cluster.until_in_step(nodes)
-        assert "n4" in owners(nodes[0])
+        for host in hosts[3:]:
+            nodes += cluster.start([host], "--cores", "4")
+            until(lambda: cluster.is_balanced(nodes), "the new node has its share", 30)
+            cluster.until_in_step(nodes)
+        assert {"n4", "n5"} <= set(owners(nodes[0]))
         for path in PATHS:
             assert nodes[0].call("PUT", path, b"new").status == 200
         responses = [poll.response() for poll in polls]
