@@ -26,6 +26,23 @@ struct SurvivorTests {
     #expect(street.nodes[0].topology!.partitions.allSatisfy { $0.isActive && $0.losses == 0 })
   }
 
+  @Test("their replacements do not join a younger cluster, however long the survivor has had no leader")
+  func besideRival() throws {
+    var street = try Street.written(3)
+    let cluster = street.nodes[0].cluster
+    let rival = street.start()
+    for number in 0..<3 { street.cut(number, rival) }
+    try street.run { $0.areOne([rival]) }
+    street.nodes[rival].markWritten()
+    try street.run { $0.nodes[rival].isWritten == true }
+    street.cut = []
+    street.dead = [1, 2]
+    street.run(milliseconds: 20_000)
+    for place in [1, 2] { street.start(at: place) }
+    try street.run { $0.areOne([0, 4, 5]) }
+    #expect(street.nodes[4].cluster == cluster)
+  }
+
   @Test("processes that a leader admitted just before it lost its majority are not waited for once they are replaced")
   func crashedTwice() throws {
     var street = try Street.written(3)

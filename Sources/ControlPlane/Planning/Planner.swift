@@ -127,8 +127,7 @@ extension ControlPlane {
   }
 
   private func admitNewcomers(_ topology: Topology, _ now: UInt64) {
-    // New nodes belong to the cluster that keeps the clients.
-    let isOutranked: Bool = Rivals.preferred(to: topology, among: rivals.all) != nil
+    let isOutranked: Bool = rivals.hasSenior(to: topology, now)
     for newcomer in planner.newcomers where understandsCluster(newcomer, topology) {
       guard !isOutranked || topology.slot(of: newcomer.id) != nil else { continue }
       var changed: Topology = topology

@@ -111,6 +111,13 @@ package struct Rivals: Sendable {
     }?.cluster
   }
 
+  /// Whether a senior rival was heard lately. One without a leader counts, since it may need new nodes to elect one.
+  package func hasSenior(to topology: Topology, _ now: UInt64) -> Bool {
+    all.contains {
+      $0.outranks(topology) == true && ($0.isLed || $0.isWritten && now <= $0.heard + ClusterLimits.rivalLead)
+    }
+  }
+
   /// A rival that has a leader and is senior to this cluster, so that clients should use it instead.
   package static func preferred(to topology: Topology, among rivals: [Rival]) -> Rival? {
     rivals.first { $0.isLed && $0.outranks(topology) == true }
