@@ -63,6 +63,18 @@ struct EvictionTests {
     #expect((1_900..<2_000).contains(kept))
   }
 
+  @Test("two seconds after a copy was short of memory, a quiet cache can be filled again")
+  func afterShortage() throws {
+    var harness = StoreHarness(memory: 16 << 20, eviction: .lru, space: 64 << 20)
+    for partition in 0..<harness.store.partitionTotal {
+      harness.store.setReplicated(PartitionID(UInt16(partition)), isPassive: false)
+    }
+    harness.store.evictForCopy(time: 2_000)
+    for time in stride(from: 2_000 as UInt64, through: 4_000, by: 50) { _ = harness.store.updateShortage(time: time) }
+    for key in 0..<2_000 { _ = try harness.put("key\(key)", bytes(4_000)) }
+    #expect(harness.store.count == 2_000 && harness.store.isOverfull == false)
+  }
+
   @Test("keys whose popularity declines with age are valued by it, however they were used")
   func age() {
     var model = ReuseModel()

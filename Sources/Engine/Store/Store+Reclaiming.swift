@@ -148,9 +148,11 @@ extension Store {
   /// A partition is being copied here. Its records are no reason to evict below the store's own limit.
   mutating func raiseEvictionBound(forCopied bytes: Int) { evictionBound = min(mostAlive, evictionBound + bytes) }
 
-  /// Copies that had been short of memory may have more now.
+  /// Copies that had been short of memory may have more now. A second after the last shortage the bound starts to rise,
+  /// and takes at most another second, however few turns the core has.
   mutating func raiseEvictionBound(time: UInt64) {
     guard evictionBound < mostAlive, time &- copyWasShort > 1000 else { return }
-    evictionBound = min(mostAlive, evictionBound + mostAlive / 4096)
+    let milliseconds: UInt64 = min(time &- copyWasShort - 1000, time &- exchange(&boundWasRaised, with: time), 1000)
+    evictionBound = min(mostAlive, evictionBound + mostAlive / 1000 * Int(milliseconds))
   }
 }

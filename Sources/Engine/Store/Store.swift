@@ -125,6 +125,8 @@ package struct Store: ~Copyable {
   var wasAmple: UInt64 = 0
   /// When a copy was short of memory last, in milliseconds.
   var copyWasShort: UInt64 = 0
+  /// When `evictionBound` last rose with time, in milliseconds.
+  var boundWasRaised: UInt64 = 0
   /// The cluster doesn't evict, whatever this node's own setting is: not all of its nodes are to.
   package var isEvictionVetoed = false {
     didSet {
