@@ -87,6 +87,17 @@ def test_a_map_gives_its_time_to_live_to_its_keys(node, map_path):
     assert seconds_left(node.call("GET", f"{map_path}/a")) > 500
 
 
+@pytest.mark.parametrize("method, query", [("PUT", ""), ("POST", "&op=incr"), ("POST", "&op=append")])
+def test_ttl_none_overrides_the_time_to_live_of_the_map_and_of_the_key(node, map_path, method, query):
+    assert node.call("PUT", map_path, b'{"ttl":"60s"}').status == 200
+    node.call("PUT", f"{map_path}/old", b"1")
+    for key, status in ("new", 201), ("old", 200):
+        body = b"" if "incr" in query else b"1"
+        assert node.call(method, f"{map_path}/{key}?ttl=none{query}", body).status == status
+        assert node.call("GET", f"{map_path}/{key}").header("kvd-ttl") is None
+    node.call("POST", f"{map_path}/old?op=touch&ttl=none").problem(400)
+
+
 @pytest.mark.parametrize("settings", [b"", b"{", b"[]", b'{"colour":"red"}', b'{"ttl":"soon"}', b'{"mode":"maybe"}'])
 def test_wrong_settings_are_refused(node, map_path, settings):
     node.call("PUT", map_path, settings, {"Content-Type": "application/json"}).problem(400, 422)
