@@ -1,6 +1,7 @@
 """The calls of the Python library, with both APIs, against one node."""
 
 import asyncio
+import math
 import pickle
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -116,6 +117,37 @@ def test_counters_are_exact(values):
     assert values.increment("n", 2**63 - 2) == 2**63 - 2 and values.increment("n") == values.get("n") == 2**63 - 1
     assert status_of(values.increment, "n") == status_of(values.increment, "m", 3, max=2) == 409
     assert values.increment("j", -2, at="/a b", min=-2) == -2 and values.get("j") == {"a b": -2}
+
+
+def test_an_infinite_ttl_overrides_the_default_of_the_map(kv, values, space):
+    values.configure(mode="atomic", ttl=60)
+    text, ttl = kv.map(space, kvd.TEXT), math.inf
+    writes = [
+        (1, lambda key: values.set(key, 1, ttl=ttl)),
+        (1, lambda key: values.exchange(key, 1, ttl=ttl)),
+        (1, lambda key: values.set_many({key: 1}, ttl=ttl)),
+        (1, lambda key: values.set_many({key: "x" * (1 << 20)}, ttl=ttl)),
+        (1, lambda key: values.increment(key, ttl=ttl)),
+        (1, lambda key: text.append(key, "1", ttl=ttl)),
+        ({}, lambda key: values.set_at(key, "/a", 1, ttl=ttl)),
+        ({}, lambda key: values.merge(key, {"a": 1}, ttl=ttl)),
+        (1, lambda key: values.batch([kvd.Set(key, 1, ttl=ttl)])),
+        (1, lambda key: values.batch([kvd.Increment(key, ttl=ttl)])),
+    ]
+    for number, (initial, write) in enumerate(writes):
+        write(key := str(number))
+        assert values.entry(key).ttl is None, key
+        values.set(key, initial)
+        assert values.entry(key).ttl
+        write(key)
+        assert values.entry(key).ttl is None, key
+    values.set("patched", {})
+    values.patch("patched", [{"op": "add", "path": "/a", "value": 1}], ttl=ttl)
+    values.get_or_compute("computed", lambda: 1, ttl=ttl)
+    assert values.entry("patched").ttl is values.entry("computed").ttl is None
+    for call in lambda: values.touch("0", ttl), lambda: values.lock("lock", ttl=ttl):
+        with pytest.raises(ValueError, match="finite"):
+            call()
 
 
 def test_json_edits_and_appends(kv, values, space):

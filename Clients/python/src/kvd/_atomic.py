@@ -16,7 +16,8 @@ from ._keys import KeyOperations, write_kind
 from ._methods import operation
 from ._recent import DELETED, parse_version
 from ._types import (
-    Concern, Condition, Duration, Entry, Revision, check_key, concern_parameter, condition_field, format_duration)
+    Concern, Condition, Duration, Entry, Revision, check_key, concern_parameter, condition_field, format_ttl,
+    ttl_member)
 
 V = TypeVar("V")
 
@@ -112,7 +113,7 @@ class AtomicOperations(KeyOperations[V]):
         if each.condition is not None:
             fields.update([condition_field(each.condition)])
         if isinstance(each, (Set, Increment)) and each.ttl is not None:
-            fields["ttl"] = format_duration(each.ttl)
+            fields["ttl"] = ttl_member(format_ttl(each.ttl))
         if isinstance(each, Set):
             data = self._codec.encode(each.value)
             value = embed_any(content_type(self._codec, data), data)

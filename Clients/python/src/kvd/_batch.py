@@ -12,7 +12,7 @@ from ._call import RETRYABLE
 from ._codec import dumps, embed_any, stored_bytes
 from ._errors import KVError, UnavailableError, UnknownOutcomeError, inferred_code, refusal, status_code, with_code
 from ._recent import Version, parse_version
-from ._types import parameter
+from ._types import parameter, ttl_member
 
 # Half of `limits.batchBody`.
 MAX_BATCH_BYTES = 512 << 10
@@ -61,7 +61,7 @@ class Batch:
         if is_binary:
             parts = [*map(str.encode, self.keys), *self.values]
             return b"".join([struct.pack(f">I{len(parts)}I", len(self.keys), *map(len, parts)), *parts])
-        head = dumps({"op": self.op, "map": self.map} | ({"ttl": self.ttl} if self.ttl else {}))[:-1]
+        head = dumps({"op": self.op, "map": self.map} | ({"ttl": ttl_member(self.ttl)} if self.ttl else {}))[:-1]
         tails = [',"value":' + embed_any(self.content_type or "", value) for value in self.values]
         items = [f'{head},"key":{dumps(key)}{tail}}}' for key, tail in zip(self.keys, tails or [""] * len(self.keys))]
         return f"[{','.join(items)}]".encode()

@@ -16,8 +16,7 @@ from ._http import BINARY_BATCH, Response, is_batch, is_binary_batch
 from ._keys import KeyOperations
 from ._methods import operation
 from ._recent import DELETED, is_before
-from ._types import (
-    Concern, Duration, ReadLevel, check_key, concern_parameter, format_duration, parameter, ttl_parameters)
+from ._types import Concern, Duration, ReadLevel, check_key, concern_parameter, format_ttl, parameter, ttl_parameters
 
 V = TypeVar("V")
 
@@ -200,7 +199,7 @@ class BulkOperations(KeyOperations[V]):
     def _put_batches(self, keys: list[str], values: list[bytes], ttl: Duration | None) -> list[Batch]:
         """Returns a batch for each content type."""
         codec = self._codec
-        whole = Batch(self.name, "put", keys, values, codec.content_type, None if ttl is None else format_duration(ttl))
+        whole = Batch(self.name, "put", keys, values, codec.content_type, None if ttl is None else format_ttl(ttl))
         if codec.content_type != JSON_TYPE or not any(value[:1] in TEXT_STARTS for value in values):
             return [whole]
         labels = [content_type(codec, value) for value in values]

@@ -246,7 +246,10 @@ class KeyOperations(Generic[V]):
     def set(self, key: str, value: V, *, ttl: Duration | None = None, renew: bool = True,
             condition: Condition | None = None, concern: Concern | None = None, timeout: Duration | None = None
             ) -> Op[Revision]:
-        """Stores a value and returns its revision. With `renew=False` an existing key keeps its time to live."""
+        """Stores a value and returns its revision. With `renew=False` an existing key keeps its time to live.
+
+        With `ttl=math.inf` the value never expires, even if the map has a default time to live.
+        """
         query = "" if ttl is None and renew else ttl_parameters(ttl, renew)
         return self._write_for(
             revision_of, key, self._put(key, value, query, self._core.deadline(timeout), concern, condition))

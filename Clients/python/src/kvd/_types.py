@@ -116,8 +116,18 @@ def parse_duration(text: str) -> float:
     return int(digits) * _UNITS[text[len(digits):] or "s"]
 
 
+def format_ttl(ttl: Duration) -> str:
+    """Formats the time to live of a stored value for a query. `math.inf` overrides the map's default."""
+    return "none" if ttl == math.inf else format_duration(ttl)
+
+
+def ttl_member(formatted: str) -> str:
+    """Converts the result of `format_ttl` for a JSON batch, which has another spelling of "none"."""
+    return "0ms" if formatted == "none" else formatted
+
+
 def ttl_parameters(ttl: Duration | None, renew: bool = True) -> str:
-    return ("" if ttl is None else "&ttl=" + format_duration(ttl)) + ("" if renew else "&renew=false")
+    return ("" if ttl is None else "&ttl=" + format_ttl(ttl)) + ("" if renew else "&renew=false")
 
 
 def condition_field(condition: Condition) -> tuple[str, str]:
