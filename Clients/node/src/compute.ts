@@ -2,12 +2,12 @@
 
 import { falseIfConflict, UnavailableError } from "./errors";
 import type { KVMap } from "./map";
-import { CALL_OPTIONS, checkInteger, checkOptions } from "./operation";
+import { CALL_OPTIONS, checkOptions, checkTTL } from "./operation";
 import type { CallOptions } from "./options";
 
 /** `timeout` applies to each request. */
 export interface ComputeOptions extends CallOptions {
-  /** The time to live of a computed value, in milliseconds. */
+  /** The time to live of a computed value, in milliseconds; `Infinity` for none. */
   ttl?: number;
   /** Milliseconds to wait for other callers, then an `UnavailableError`. By default there is no limit. */
   wait?: number;
@@ -23,7 +23,7 @@ export async function getOrCompute<T>(
 ): Promise<T> {
   checkOptions(options, ["ttl", "wait", ...CALL_OPTIONS]);
   const { ttl, wait = Infinity, ...call } = options;
-  if (ttl !== undefined) checkInteger(Math.ceil(ttl), "ttl", 1, 2 ** 47);
+  if (ttl !== undefined && ttl !== Infinity) checkTTL(ttl);
   const cached = await map.get(key, call);
   if (cached !== undefined) return cached;
   const lock = await locks.lock(key, { ...call, ttl: LOCK_TTL, wait }).catch(falseIfConflict);

@@ -2,7 +2,7 @@ import { Codec, decode, json, text } from "./codecs";
 import { POLL } from "./dispatcher";
 import { DecodeError, describe, RefusedError } from "./errors";
 import type { KVMap } from "./map";
-import { checkInteger, checkOptions, Code, encodeRange, Operation } from "./operation";
+import { checkInteger, checkOptions, checkTTL, Code, encodeRange, Operation } from "./operation";
 import { found, poll, sharedController } from "./polling";
 import { readRecords, Reply } from "./reply";
 import { decodeMessage } from "./sending";
@@ -164,6 +164,8 @@ export function serveRequests<T, Body>(
     };
     const reply = content(codec, await handler(request));
     if (request.value === undefined) return encodeResult(200, reply, stored && "delete");
+    // A worker's result has no flag for `Infinity`, so the value would get the map's default.
+    if (request.ttl !== undefined) checkTTL(request.ttl);
     const after = content(map.codec, request.value).withOptions({ ttl: request.ttl });
     const isChanged = !stored || request.ttl !== undefined || !before.equals(bytesOf(after));
     return encodeResult(200, reply, isChanged ? after : undefined);

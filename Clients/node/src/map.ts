@@ -12,7 +12,7 @@ import { JSONWriter } from "./json-writer";
 import { countKeys, Item, listItems, listRecords, ListOptions, RangeOptions } from "./listing";
 import { acquire, Lock, LockOptions, readHolder, withLock } from "./lock";
 import {
-  CALL_OPTIONS, checkInteger, checkOptions, checkReadLevel, checkText, Code, INCREMENT_OPTIONS, Operation, READ_OPTIONS,
+  CALL_OPTIONS, checkOptions, checkReadLevel, checkText, checkTTL, Code, INCREMENT_OPTIONS, Operation, READ_OPTIONS,
 } from "./operation";
 import type {
   CallOptions, ConditionalOptions, IncrementOptions, ReadLevel, ReadOptions, Revision, SetOptions, WriteOptions,
@@ -367,7 +367,7 @@ export class KVMap<T, Input = never> {
   }
 
   private touchOperation(key: string, ttl: number, options: ConditionalOptions | undefined): Operation {
-    checkInteger(Math.ceil(ttl), "ttl", 1, 2 ** 47);
+    checkTTL(ttl);
     return this.operation(Code.touch, key).withBytes(EMPTY).withOptions({ ...options, ttl });
   }
 

@@ -40,6 +40,7 @@ export const COMMITTED = 1;
 export const LINEARIZABLE = 2;
 const KEEP_TTL = 1;
 const RETURN_VALUE = 2;
+const NO_EXPIRY = 4;
 const INT64_MAX = BigInt("0x7fffffffffffffff");
 const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
 /** From Node.js 20 on. Unlike the regular expression, it does not have to scan Latin-1 strings. */
@@ -202,10 +203,12 @@ export class Operation {
       this.with({ concern: concern === "all" ? 0xffff : checkInteger(concern, "concern", 1, 1024) });
     }
     if (this.value === undefined) return this;
-    if (ttl !== undefined) this.ttl = checkInteger(Math.ceil(ttl), "ttl", 1, 2 ** 47);
-    if (min !== undefined || max !== undefined || renew === false) {
-      this.with({ bounds: encodeBounds(renew === false ? KEEP_TTL : 0, min, max) });
+    let flags = renew === false ? KEEP_TTL : 0;
+    if (ttl !== undefined) {
+      if (ttl === Infinity) flags |= NO_EXPIRY;
+      else this.ttl = checkTTL(ttl);
     }
+    if (min !== undefined || max !== undefined || flags !== 0) this.with({ bounds: encodeBounds(flags, min, max) });
     return this;
   }
 }
@@ -249,6 +252,11 @@ export function checkName(name: string): string {
 export function checkInteger(value: number, name: string, min: number, max: number): number {
   if (Number.isInteger(value) && value >= min && value <= max) return value;
   throw new RangeError(`${name} must be an integer from ${min} to ${max}, but is ${String(value)}.`);
+}
+
+/** Returns a finite time to live in whole milliseconds. */
+export function checkTTL(ttl: number): number {
+  return checkInteger(Math.ceil(ttl), "ttl", 1, 2 ** 47);
 }
 
 export function encodeInteger(value: number | bigint, name: string): Buffer {

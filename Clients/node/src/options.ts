@@ -35,7 +35,7 @@ export interface ConditionalOptions extends WriteOptions {
 }
 
 export interface SetOptions extends ConditionalOptions {
-  /** The time to live, in milliseconds. */
+  /** The time to live, in milliseconds. With `Infinity` the value never expires, even if its map has a default. */
   ttl?: number;
   /** With `false`, an existing key keeps its time to live, and `ttl` applies only to a new key. */
   renew?: boolean;

@@ -123,6 +123,43 @@ test("times to live are set, kept and extended", async (t) => {
   await until(async () => (await map.get("k")) === undefined);
 });
 
+test("ttl: Infinity overrides the map's default, and removes a key's time to live", async (t) => {
+  const map = await newMap(t);
+  await map.configure({ mode: "atomic", ttl: 60000 });
+  const expires = async (key) => (await map.entry(key)).expires !== undefined;
+  const writes = {
+    set: [1, (key, options) => map.set(key, 1, options)],
+    exchange: [1, (key, options) => map.exchange(key, 1, options)],
+    setMany: [1, (key, options) => map.setMany([[key, 1]], options)],
+    increment: [1, (key, options) => map.increment(key, 1, options)],
+    append: ["a", (key, options) => map.append(key, "1", options)],
+    setAt: [{}, (key, options) => map.setAt(key, "/a", 1, options)],
+    merge: [{}, (key, options) => map.merge(key, { a: 1 }, options)],
+    setStep: [1, (key, options) => map.batch([{ op: "set", key, value: 1, ...options }])],
+    incrementStep: [1, (key, options) => map.batch([{ op: "increment", key, ...options }])],
+  };
+  for (const [key, [initial, write]] of Object.entries(writes)) {
+    await write(key, { ttl: Infinity });
+    const results = [await expires(key)];
+    await map.set(key, initial);
+    for (const renew of [false, true]) {
+      await write(key, { ttl: Infinity, renew });
+      results.push(await expires(key));
+    }
+    assert.deepEqual(results, [false, true, false], key);
+  }
+  await map.set("patched", {});
+  await map.patch("patched", [{ op: "add", path: "/a", value: 1 }], { ttl: Infinity });
+  await map.getOrCompute("computed", () => 1, { ttl: Infinity });
+  assert.deepEqual([await expires("patched"), await expires("computed")], [false, false]);
+});
+
+test("a handler that sets ttl to Infinity fails instead of storing the map's default", async (t) => {
+  const map = await newMap(t);
+  map.handle("t", (request) => void Object.assign(request, { value: 1, ttl: Infinity }), { concurrency: 1 });
+  await assert.rejects(map.send("k", "t"), { status: 500, message: /ttl/ });
+});
+
 test("JSON values and text are edited in place", async (t) => {
   const map = await newMap(t);
   await map.setAt("k", "/tags", ["a"]);
@@ -208,7 +245,7 @@ test("bad arguments reject their call, and leave the connection open", async (t)
     [map.get("k", { read: "newest" }), /read level/], [map.get("k", { timeout: NaN }), /timeout/],
     [map.get("k", { touch: 0 }), /ttl/], [map.get("k", { signal: {} }), /AbortSignal/],
     [map.set("k", undefined), /cannot represent/], [map.set("k", circular), /circular/],
-    [map.set("k", 1, { ttl: -1 }), /ttl/], [map.set("k", 1, { ttl: Infinity }), /ttl/],
+    [map.set("k", 1, { ttl: -1 }), /ttl/], [map.touch("k", Infinity), /ttl/],
     [map.set("k", 1, { if: "yes" }), /revision/], [map.set("k", 1, { concern: 0 }), /concern/],
     [map.setMany("ab"), /entries/], [map.setMany(["ab"]), /entries/],
     [map.increment("k", 0.5), /safe integer/], [map.increment("k", BigInt(2) ** BigInt(63)), /64-bit/],
