@@ -17,7 +17,7 @@ from python_client import background
 from quick_start import assert_prints, blocks
 
 FILES = ["keys", "ranges", "faults", "streams", "sessions", "queues", "locks", "retries", "values", "watching",
-         "sending", "ingress", "json"]
+         "sending", "ingress", "json", "spreading"]
 NODE_PATH = os.pathsep.join(filter(None, [os.environ.get("NODE_PATH"), "/usr/share/nodejs"]))
 
 

@@ -46,11 +46,15 @@ async function proxy(t, target = nodes) {
     writes: 0,
     sent: [],
     isRefusing: false,
+    refusals: 0,
     onReply: (chunk, socket) => socket.write(chunk),
     disconnect: () => sockets.forEach((socket) => socket.destroy()),
   };
   const server = net.createServer({ noDelay: true }, (socket) => {
-    if (control.isRefusing) return void socket.destroy();
+    if (control.isRefusing) {
+      control.refusals++;
+      return void socket.destroy();
+    }
     const upstream = net.connect({ host, port, noDelay: true });
     sockets.add(socket);
     socket.on("data", (chunk) => ++control.writes && control.sent.push(chunk)).pipe(upstream);
