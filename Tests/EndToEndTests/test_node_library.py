@@ -62,9 +62,9 @@ def app(tmp_path):
 
 
 def test_the_examples_of_the_manual_print_what_they_say(lone, app):
-    first, streams, queues, handlers, _, testing = blocks("docs/node.md", "js")
+    first, compare, streams, queues, handlers, _, testing = blocks("docs/node.md", "js")
     program = (first.replace("{ connect }", "{ connect, RefusedError }").replace("await kv.close();", "")
-               + streams + "while (live.get('42').name === 'Ada') await users.get('42');"
+               + compare + streams + "while (live.get('42').name === 'Ada') await users.get('42');"
                + queues + handlers + testing)
     assert_prints(program, "node", app, lone, env={**os.environ, "KVD_BINARY": str(BINARY)})
 

@@ -386,3 +386,10 @@ test("of callers that find a key missing together, only one creates it", async (
   const results = await Promise.allSettled([1, 2, 3].map(create));
   assert.equal(results.filter(({ status }) => status === "fulfilled").length, 1);
 });
+
+test('a revision or else "absent" protects a key that the same client has created since', async (t) => {
+  const map = await newMap(t);
+  const entry = await map.entry("key");
+  await map.set("key", 1);
+  await assert.rejects(map.set("key", 2, { if: entry?.revision ?? "absent" }), kvd.ConditionFailedError);
+});
