@@ -1,5 +1,7 @@
 """Keys that look like URLs or paths of the API, as arguments of commands."""
 
+from urllib.parse import unquote
+
 import pytest
 
 from commands import Commands, isolated, with_tokens
@@ -61,3 +63,13 @@ def test_a_key_that_the_token_may_not_delete_is_not_read_as_a_url(start, tmp_pat
     with Scripted(lambda _: http_answer()) as other:
         Commands(node, KVD_TOKEN=TOKEN).error("del", f"{other.url}/page")
     assert other.requests == []
+
+
+@pytest.mark.parametrize("command", [["get"], ["set", "v"], ["incr"], ["del"]], ids=lambda words: words[0])
+def test_after_map_and_two_dashes_a_missing_key_is_neither_an_option_nor_a_url(command):
+    with Scripted(lambda _: http_answer(b"", b"404 Not Found")) as home, Scripted(lambda _: http_answer()) as other:
+        keys = [f"--node={other.url}", "--all", f"{other.url}/k", f"{home.url}/v1/logs/orders", "v1/logs/orders"]
+        for key in keys:
+            Commands(home, KVD_TOKEN=TOKEN).error(command[0], "--map", "default", "--", key, *command[1:])
+    paths = [unquote(head.split()[1].partition(b"?")[0]) for head in home.requests]
+    assert (paths, other.requests) == ([f"/v1/maps/default/{key}" for key in keys], [])
