@@ -17,7 +17,7 @@ public struct KVStep<Value: Codable & Sendable>: Sendable {
       var step = ClientStep(.put, key, condition)
       step.value = bytes
       step.terms.contentType = contentType
-      if let ttl { step.terms.timeToLive = UInt64(max(1, ttl.milliseconds)) }
+      step.terms.setTimeToLive(ttl)
       return step
     }
   }

@@ -44,7 +44,7 @@ extension KVMap {
   /// - Parameters:
   ///   - values: by key.
   ///   - concern: how many nodes have each of them before this returns.
-  ///   - ttl: how long the values live; nil for as long as the map's settings say.
+  ///   - ttl: how long the values live; nil for as long as the map's settings say, and `.never` for no expiry.
   /// - Throws: ``KVPartialError`` with what happened to each key that wasn't written for certain.
   public func update(
     _ values: [String: Value], concern: KVConcern = .majority, ttl: Duration? = nil
@@ -52,7 +52,7 @@ extension KVMap {
     let (keys, encoded, contentType) = try KVCoding.encode(values, client.coder)
     var terms = ClientTerms()
     terms.contentType = contentType
-    terms.timeToLive = ttl.map(timeToLive) ?? 0
+    terms.setTimeToLive(ttl)
     _ = try await writeAll(.put, keys, encoded, terms, concern)
   }
 

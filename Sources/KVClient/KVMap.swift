@@ -43,7 +43,7 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
   ///   - value: replaces the one that it has.
   ///   - condition: what must be true of the key; else the error's `isConflict` is true.
   ///   - concern: how many copies must hold it before this returns.
-  ///   - ttl: how long the value lives; nil for as long as the map's settings say.
+  ///   - ttl: how long the value lives; nil for as long as the map's settings say, and `.never` for no expiry.
   @discardableResult
   public func update(
     _ key: String, to value: Value, if condition: KVCondition? = nil, concern: KVConcern = .majority,
@@ -52,7 +52,7 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
     let (bytes, contentType) = try KVCoding.encode(value, client.coder)
     var terms = terms(condition, concern)
     terms.contentType = contentType
-    terms.timeToLive = ttl.map(timeToLive) ?? 0
+    terms.setTimeToLive(ttl)
     return try await write(.put, key, bytes, terms)
   }
 
@@ -76,8 +76,8 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
     let (bytes, contentType) = try KVCoding.encode(value, client.coder)
     var terms = terms(condition, concern)
     terms.contentType = contentType
-    terms.timeToLive = ttl.map(timeToLive) ?? 0
     terms.bounds = FrameBounds(returnsOld: true)
+    terms.setTimeToLive(ttl)
     let answer = try await client.callWithLargeResult(.put, map: map, key: key, value: bytes, terms: terms)
     return answer.status == 200 ? try decoder.decode(answer.bytes, key: key) as Value : nil
   }
@@ -170,11 +170,11 @@ public struct KVMap<Value: Codable & Sendable>: Sendable {
   ) async throws -> Int {
     var terms = terms(nil, concern)
     terms.pointer = pointer.map { Array($0.utf8) }
-    if let ttl { terms.timeToLive = timeToLive(ttl) }
     if minimum != nil || maximum != nil || ttl != nil {
       terms.bounds = FrameBounds(
         least: minimum.map(Int64.init) ?? .min, most: maximum.map(Int64.init) ?? .max, keepsExpiry: ttl != nil)
     }
+    terms.setTimeToLive(ttl)
     let bytes = withUnsafeBytes(of: Int64(number).littleEndian) { [UInt8]($0) }
     let answer = try await client.call(.increment, map: map, key: key, value: bytes, terms: terms)
     guard let sum = Int(String(decoding: answer.bytes, as: UTF8.self)) else { throw KVError(unusable: answer) }

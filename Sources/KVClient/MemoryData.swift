@@ -219,6 +219,7 @@ struct MemoryData: Sendable {
   private func expiry(_ view: OperationView, _ name: Name, _ old: Item?) -> UInt64 {
     if let old, view.bounds?.keepsExpiry == true { return old.expiry }
     if view.record.expiry > 0 { return MemoryData.now() + view.record.expiry }
+    if view.bounds?.isLasting == true { return 0 }
     if let old, view.operation != .put { return old.expiry }
     return maps.defaultExpiry(storedName: name.map)
   }

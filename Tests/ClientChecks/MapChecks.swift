@@ -54,6 +54,23 @@ extension Checks {
     expect(try await sessions["s"] == "ada")
   }
 
+  static func valuesWithoutExpiry(_ kv: KVClient) async throws {
+    let numbers = kv.map("lasting", of: Int.self)
+    try await numbers.configure(KVMapSettings(mode: .atomic, ttl: .milliseconds(20)))
+    try await numbers.update("update", to: 1, ttl: .never)
+    try await numbers.update(["bulk": 1], ttl: .never)
+    try await numbers.update("exchange", to: 2, ttl: .seconds(600))
+    expect(try await numbers.exchange("exchange", for: 1, ttl: .never) == 2)
+    try await numbers.increment("increment", ttl: .never)
+    _ = try await numbers.batch([.update("batch", to: 1, ttl: .never)])
+    _ = try await numbers.getOrCompute("computed", ttl: .never) { 1 }
+    // With the map's default, the earlier keys would expire before this one.
+    try await numbers.update("brief", to: 1)
+    while try await numbers["brief"] != nil { await Task.yield() }
+    let keys = ["update", "bulk", "exchange", "increment", "batch", "computed"]
+    expect(try await numbers.values(for: keys) == keys.map { _ in 1 })
+  }
+
   static func listings(_ kv: KVClient) async throws {
     let scores = kv.map("scores", of: Int.self)
     let count = 2500

@@ -13,6 +13,7 @@ extension Checks {
     try await edits(kv)
     try await counters(kv)
     try await timesToLive(kv)
+    try await valuesWithoutExpiry(kv)
     try await listings(kv)
     try await batches(kv)
     try await mapSettings(kv)
