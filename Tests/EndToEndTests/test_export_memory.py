@@ -64,3 +64,33 @@ def test_a_stray_quote_in_a_large_file_is_reported():
     result = subprocess.run(["prlimit", f"--data={256 << 20}", BINARY, "import", "--dry-run"], input=rows,
                             capture_output=True, check=False)
     assert result.returncode == 1 and b"line 2: the row is too long" in result.stderr
+
+
+MEMORY = 256 << 20
+# Just below the eighth of the memory that a row may take.
+LONG = 31 << 20
+# By name: options, the text before the long part, what that repeats, the text after it, and the expected message.
+LONG_ROWS = {
+    "value": ([], b"key,value\nk,", b"\1", b"\n", "1 key imported"),
+    "quoted value": ([], b'key,value\nk,"', b'\1""', b'"\n', "1 key imported"),
+    "escaped value": ([], b'{"key":"k","value":"', b"\\u0001", b'"}\n', "1 key imported"),
+    "object": (["--key", "id"], b"id,text\nk,", b"x", b"\n", "1 key imported"),
+    "object of control bytes": (["--key", "id"], b"id,text\nk,", b"\1", b"\n", "line 2: as a JSON object, the row is"),
+    "key": ([], b"key,value\n", b"\1", b",v\n", "line 2: the key is too long"),
+    "header": ([], b"x", b"\xff", b"\n", "no header"),
+    "header of COPY": (["--format", "copy"], b"x", b"\xff", b"\n", "no header"),
+    "first row": (["--columns", "key,value"], b"k,", b"\xff", b"\n", "line 1: the text is not UTF-8"),
+    "field name": ([], b'{"key":"k","value":"v","', "İ".encode(), b'":1}\n', "1 key imported"),
+    "Consul": ([], b'[{"key":"k","flags":0,"value":"', b"AQEB", b'"}]', "1 key imported"),
+}
+
+
+@pytest.mark.parametrize("name", LONG_ROWS)
+def test_a_long_row_is_imported_or_reported_within_the_memory_limit(start, tmp_path, name):
+    options, before, unit, after, message = LONG_ROWS[name]
+    (tmp_path / "rows").write_bytes(before + unit * (LONG // len(unit)) + after)
+    node = start("--cores", "1", memory="512MiB")
+    result = subprocess.run(["prlimit", f"--data={MEMORY}", BINARY, "import", tmp_path / "rows", *options],
+                            env=Commands(node).environment, capture_output=True, text=True, check=False)
+    assert result.returncode == (0 if message == "1 key imported" else 1), result.stderr[:500]
+    assert message in result.stdout + result.stderr

@@ -83,7 +83,7 @@ struct CSVParser: RowParser {
       return true
     }
     if let columns = layout?.fields {
-      let counts = [UInt8](delimiters).map { names(text, delimiter: $0).count }
+      let counts = [UInt8](delimiters).map { scanHeader(text, delimiter: $0).count }
       scanner.delimiter = delimiters[counts.firstIndex(of: columns.count) ?? counts.firstIndex { $0 > 1 } ?? 0]
       if counts.count(where: { $0 == columns.count }) > 1, columns.count > 1 {
         importer.warn("several delimiters fit the first row; using \(delimiterName). Choose one with --delimiter.")
@@ -91,7 +91,7 @@ struct CSVParser: RowParser {
       hasLayout = true
       return false
     }
-    for delimiter in delimiters {
+    for delimiter in delimiters where text.count <= TableLayout.maximumHeaderSize {
       guard let header = TableLayout(names: names(text, delimiter: delimiter), keyColumn: keyColumn),
         // With the wrong delimiter, the first quoted name looks like the only column.
         keyColumn == nil || scanner.error == nil
@@ -112,12 +112,16 @@ struct CSVParser: RowParser {
 
   private var delimiterName: String { String(Unicode.Scalar(scanner.delimiter)).debugDescription }
 
-  private mutating func names(_ text: UnsafeRawBufferPointer, delimiter: UInt8) -> [String] {
+  private mutating func scanHeader(_ text: UnsafeRawBufferPointer, delimiter: UInt8) -> [CSVScanner.Cell] {
     (scanner.delimiter, scanner.trimsCells) = (delimiter, true)
     defer { scanner.trimsCells = false }
     _ = scanner.scan(text, from: 0, isLast: true)
+    return scanner.cells
+  }
+
+  private mutating func names(_ text: UnsafeRawBufferPointer, delimiter: UInt8) -> [String] {
     var free = buffer.reserve(text.count)
-    return scanner.cells.map { cell in
+    return scanHeader(text, delimiter: delimiter).map { cell in
       (cell.hasEscapes ? Self.unescape(text.part(cell.range), to: &free) : text.part(cell.range)).string
     }
   }

@@ -39,9 +39,9 @@ struct CopyParser: RowParser {
   private mutating func read(_ text: UnsafeRawBufferPointer, _ importer: Importer) throws {
     let cells = try cells(text)
     guard let layout else {
-      guard let header = TableLayout(names: cells.map { $0?.string ?? "" }, keyColumn: keyColumn) else {
-        throw TableLayout.missingHeader(keyColumn: keyColumn)
-      }
+      guard text.count <= TableLayout.maximumHeaderSize,
+        let header = TableLayout(names: cells.map { $0?.string ?? "" }, keyColumn: keyColumn)
+      else { throw TableLayout.missingHeader(keyColumn: keyColumn) }
       try header.check(header: text, line: line, importer)
       self.layout = header
       return

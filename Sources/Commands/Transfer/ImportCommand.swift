@@ -36,8 +36,9 @@ struct ImportCommand: ClientCommand {
 
   /// Bytes that are read at once.
   private static var chunkSize: Int { 256 << 10 }
-  /// Enough for the largest value with every byte escaped, if memory permits: a row is copied several times.
-  private static let maximumRowSize: Int = [RLIMIT_DATA, RLIMIT_AS].reduce(
+  /// Enough for the largest value with every byte escaped, if memory permits: a row is copied several times. Whatever
+  /// can grow beyond the size of its row needs a bound of its own.
+  static let maximumRowSize: Int = [RLIMIT_DATA, RLIMIT_AS].reduce(
     min(400 << 20, MemoryBound.current().bytes / 8)
   ) { size, resource in
     var limit: rlimit = rlimit()

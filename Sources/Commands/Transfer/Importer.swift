@@ -1,4 +1,5 @@
 import CommandSupport
+import KVClientCore
 import Wire
 
 /// Validates rows, passes them to a writer, and reports those that fail.
@@ -86,6 +87,8 @@ final class Importer {
 
   private func entry(_ row: Row) throws(RowError) -> Entry {
     guard let key = row.key, !key.isEmpty else { throw RowError("the key is missing.") }
+    // No node accepts such a key, and its URL would take many times its size.
+    guard key.count <= ClientOperation.maximumKey else { throw RowError("the key is too long.") }
     guard var value = row.value else { throw RowError("the value is missing.") }
     guard key.isUTF8, value.isUTF8 else { throw RowError("the text is not UTF-8. Save the file as UTF-8.") }
     var type = UnsafeRawBufferPointer(literal: row.isJSON ? Entry.jsonType : Entry.textType)

@@ -12,6 +12,8 @@ struct JSONLinesParser: RowParser {
   private var names: [UInt64: RowField?] = [:]
 
   private static var maximumNames: Int { 1024 }
+  /// Bytes of a name that may have a meaning. Normalizing a name copies it several times.
+  private static var maximumNameSize: Int { 1024 }
 
   init(rows: JSONRows?) { self.rows = rows }
 
@@ -74,12 +76,13 @@ struct JSONLinesParser: RowParser {
     if text.isEqual(to: "\"value\"") { return .value }
     let hash = xxh3(text.baseAddress, count: text.count, seed: 0)
     if let known = names[hash] { return known }
-    let field = RowField(name: name.plainText ?? "")
+    let word = text.count <= Self.maximumNameSize ? name.plainText ?? "" : ""
+    let field = RowField(name: word)
     // `kvd get --json` prints the revision, which cannot be set.
     if field == nil, !name.isString("revision") {
       importer.warn("ignoring the field \(text.part(1..<text.count - 1).quoted).")
     }
-    if ["flags", "mod_revision"].contains(name.plainText?.lowercased()) {
+    if ["flags", "mod_revision"].contains(word.lowercased()) {
       importer.warnOnce(line: line, "not decoding base64. For a dump of Consul or etcd, use --format consul or etcd.")
     }
     if names.count < Self.maximumNames { names[hash] = .some(field) }

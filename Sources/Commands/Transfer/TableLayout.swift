@@ -9,6 +9,9 @@ struct TableLayout {
   /// Whether the value is the whole row as a JSON object (`--key`).
   let storesWholeRows: Bool
 
+  /// Bytes of a header: 64 for each column that Excel has. As strings, its names can take many times as much.
+  static var maximumHeaderSize: Int { 1 << 20 }
+
   /// Returns nil if the required columns are missing.
   init?(names: [String], keyColumn: String?) {
     self.names = Array(names.prefix((names.lastIndex { !$0.isEmpty } ?? 0) + 1))
@@ -60,6 +63,7 @@ struct TableLayout {
     guard storesWholeRows else { return try importer.add(row, line: line) }
     guard cells.count == names.count else { throw RowError("expected \(names.count) cells, found \(cells.count).") }
     var object: [UInt8] = []
+    object.reserveCapacity(try objectSize(cells))
     for (var name, cell) in zip(names, cells) where name != "-" {
       guard cell?.isUTF8 != false else { throw RowError("the text is not UTF-8. Save the file as UTF-8.") }
       appendJSON(object.isEmpty ? "{" : ",", to: &object)
@@ -72,6 +76,29 @@ struct TableLayout {
     try object.withUnsafeBytes { value in
       (row.value, row.isJSON) = (value, true)
       try importer.add(row, line: line)
+    }
+  }
+
+  /// An upper bound for the bytes of a row as a JSON object, in which a control character takes up to six.
+  private func objectSize(_ cells: [UnsafeRawBufferPointer?]) throws(RowError) -> Int {
+    var size = 1
+    for (name, cell) in zip(names, cells) where name != "-" {
+      size += 8 + Self.escapedSize(name.utf8) + Self.escapedSize(cell ?? .empty)
+    }
+    guard size < ImportCommand.maximumRowSize else {
+      throw RowError("as a JSON object, the row is too long for the available memory.")
+    }
+    return size
+  }
+
+  /// Bytes of UTF-8 text inside a JSON string (RFC 8259, section 7).
+  private static func escapedSize(_ text: some Sequence<UInt8>) -> Int {
+    text.reduce(0) { size, byte in
+      switch byte {
+      case 8, 9, 10, 12, 13, UInt8(ascii: "\""), UInt8(ascii: "\\"): size + 2
+      case 0..<32: size + 6
+      default: size + 1
+      }
     }
   }
 }
