@@ -75,6 +75,7 @@ def test_invalid_addresses_are_refused(option, text):
     assert result.returncode == 64 and option in result.stderr, result
 
 
+@pytest.mark.extended
 def test_clients_use_the_advertised_addresses_and_nodes_do_not(start):
     with Forwarder() as http, Forwarder() as binary:
         first, second = pair(start, "--advertise", http.address, "--advertise-binary", binary.address)
@@ -95,6 +96,7 @@ def test_clients_use_the_advertised_addresses_and_nodes_do_not(start):
         assert http.connections > 0 and binary.connections > 0
 
 
+@pytest.mark.extended
 def test_clients_fall_back_to_the_address_of_the_node(start):
     closed = f"127.0.0.1:{free_port()}"
     first, _ = pair(start, "--advertise", closed, "--advertise-binary", closed)
@@ -103,6 +105,7 @@ def test_clients_fall_back_to_the_address_of_the_node(start):
     bench(first)
 
 
+@pytest.mark.extended
 def test_a_node_is_verified_against_its_advertised_name(start, tmp_path):
     authority = Authority(tmp_path)
     common = "--cluster", own_cluster(), "--cores", "1", "--tls", "optional"

@@ -4,6 +4,8 @@ import json
 import random
 import threading
 
+import pytest
+
 from http1 import Closed
 from node import lasts, until
 
@@ -48,6 +50,7 @@ def test_the_query_may_say_it(node):
     assert [result["status"] for result in said.json()] == [201, 200]
 
 
+@pytest.mark.extended
 def test_transfers_are_whole_while_owners_are_killed(cluster):
     nodes = cluster.start_in_step("--expect", "3")
     assert nodes[0].call("PUT", "/v1/maps/bank", '{"mode":"atomic"}').status == 200

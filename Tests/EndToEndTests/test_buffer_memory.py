@@ -33,6 +33,7 @@ LOADS = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("cores", [pytest.param(1, marks=pytest.mark.extended), 8])
 @pytest.mark.parametrize("load", LOADS)
 def test_stalled_clients_stay_within_the_headroom(start, load, cores):
@@ -50,6 +51,7 @@ def test_stalled_clients_stay_within_the_headroom(start, load, cores):
     assert statuses(node, requests(0)[:1]) == [200], "the memory is released"
 
 
+@pytest.mark.extended
 def test_batches_behind_unread_responses_do_not_hold_up_other_uploads(start):
     node = full_node(start, 8)
     operations = json.dumps([{"op": "get", "map": "m", "key": str(number % 500)} for number in range(2000)])
@@ -66,6 +68,7 @@ def test_batches_behind_unread_responses_do_not_hold_up_other_uploads(start):
         assert node.call("POST", "/v1/maps/m/large?op=append&timeout=2s", bytes(200_000)).status == 201
 
 
+@pytest.mark.extended
 def test_requests_that_wait_for_memory_are_all_answered(start):
     def run(requests):
         with node.connect() as connection:
@@ -80,6 +83,7 @@ def test_requests_that_wait_for_memory_are_all_answered(start):
             assert set().union(*results) == {200}, load
 
 
+@pytest.mark.extended
 def test_relaying_writes_does_not_fragment_the_heap(cluster):
     nodes = cluster.start(None, "--cores", "1", "--evict", "lru", memory="32MiB")
     cluster.until_in_step(nodes)

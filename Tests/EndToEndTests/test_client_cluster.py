@@ -1,5 +1,7 @@
 """KVClient, the Swift library, on a network of its own: it finds the nodes, and goes on with those that it reaches."""
 
+import pytest
+
 from names import NameServer
 from programs import Counter
 from timing import within
@@ -25,6 +27,7 @@ def test_a_program_finds_nodes_on_another_port_and_group(network, cluster, progr
     assert result.stdout == "found\n", result
 
 
+@pytest.mark.extended
 def test_a_program_outlives_all_nodes_that_it_was_started_with(network, cluster, programs):
     old = cluster.start(network.hosts[:3])
     cluster.until_one(old)

@@ -37,6 +37,7 @@ def test_a_node_and_the_in_memory_client_pass_the_same_checks(programs, start):
         memory.result()
 
 
+@pytest.mark.extended
 def test_random_operations_have_the_same_results_on_a_node_and_in_memory(programs, start):
     check(programs, address(with_modes(start())), "compare", "1")
 
@@ -165,6 +166,7 @@ def run(program, nodes, *arguments, **options):
                             **options)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("victim", ["its node", "the key's owner"])
 def test_a_node_is_killed_and_every_increment_counts_once(programs, nodes, victim):
     """Callers see a delay, and no error."""
@@ -184,6 +186,7 @@ def test_a_node_is_killed_and_every_increment_counts_once(programs, nodes, victi
     assert within(float(found[2]), 8), out
 
 
+@pytest.mark.extended
 def test_a_node_is_killed_and_readers_of_changes_and_messages_miss_nothing(programs, nodes):
     program = run(programs / "client-checks", nodes, "follow", stderr=subprocess.PIPE)
     until(lambda: nodes[0].call("GET", "/v1/maps/followed/99").status == 200, "keys")

@@ -6,6 +6,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import httpx
+import pytest
 import requests
 
 
@@ -96,6 +97,7 @@ class TestRequests:
 class TestBrowserLike:
     """Six pooled connections, many requests at once, cache validation: what a browser does with a page's files."""
 
+    @pytest.mark.extended
     def test_a_page_with_many_files(self, node, key):
         async def load():
             limits = httpx.Limits(max_connections=6, max_keepalive_connections=6)

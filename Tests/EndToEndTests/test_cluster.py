@@ -131,6 +131,7 @@ class TestFailover:
         # The aim is 2 s; the bound leaves room for a machine that does other things as well.
         assert within(statistics.mean(times), 5)
 
+    @pytest.mark.extended
     def test_a_goose_told_to_stop_hands_over_first(self, cluster, five):
         goose = cluster.goose()
         others = [node for node in five if node is not goose]
@@ -144,6 +145,7 @@ class TestFailover:
         back = cluster.start([goose.host])
         cluster.until_one(others + back)
 
+    @pytest.mark.extended
     def test_a_goose_that_sleeps_longer_than_its_lease_has_nothing_to_say(self, cluster, five):
         goose = cluster.goose()
         others = [node for node in five if node is not goose]
@@ -207,6 +209,7 @@ class TestPartitions:
         assert len(cluster.geese()) == 1
         assert all(node.call("GET", "/health").json()["status"] == "healthy" for node in five)
 
+    @pytest.mark.extended
     def test_a_goose_that_is_not_heard_steps_down(self, cluster, five):
         """Cut one way: it hears all, and nobody hears it."""
         cluster.goose().call("PUT", "/a", b"x")
@@ -220,6 +223,7 @@ class TestPartitions:
         cluster.until_one(five)
         assert len(cluster.geese()) == 1
 
+    @pytest.mark.extended
     def test_a_goose_that_hears_nobody_steps_down(self, cluster, five):
         """Cut the other way: it is heard, and hears nobody."""
         cluster.goose().call("PUT", "/a", b"x")
@@ -281,6 +285,7 @@ class TestSettings:
         assert not any("--replicas" in text for text in cluster.view(node)["warnings"])
         assert all(node.call("GET", key).body == b"x" for key in keys)
 
+    @pytest.mark.extended
     def test_a_small_node_holds_what_fits_and_stops_no_writes(self, cluster):
         hosts = cluster.network.hosts[:3]
         large = cluster.start(hosts[:2], memory="256MiB", is_ready=False)
@@ -309,6 +314,7 @@ class TestRivals:
         cluster.until_one(three)
         return two, three
 
+    @pytest.mark.extended
     def test_one_that_was_never_written_dissolves_into_the_other(self, cluster):
         two, three = self.form_two(cluster)
         until(lambda: any(node.call("PUT", "/a", b"x").status == 201 for node in three), "one of them is written")
@@ -465,6 +471,7 @@ class TestIPv6:
         for number, host in enumerate(hosts, 1):
             host.run(["ip", "-6", "address", "del", f"fd00:6b76::{number}/64", "dev", "eth0"])
 
+    @pytest.mark.extended
     @pytest.mark.parametrize("way", ["multicast", "join"])
     def test_nodes_find_each_other_by_ipv6_alone(self, cluster, three, way):
         if way == "join":

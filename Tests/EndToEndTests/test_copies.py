@@ -3,6 +3,8 @@
 import itertools
 from contextlib import contextmanager
 
+import pytest
+
 from node import Node, own_cluster, run_kvd, until
 
 VALUE = 50_000
@@ -86,6 +88,7 @@ def logged(node, kind):
     return [event for event in node.events if event.get("type") == kind]
 
 
+@pytest.mark.extended
 def test_adding_nodes_frees_memory_and_removing_them_brings_the_data_back(io):
     with cluster_of(io) as nodes:
         old = nodes.start_ready(3, "64MiB")
@@ -103,6 +106,7 @@ def test_adding_nodes_frees_memory_and_removing_them_brings_the_data_back(io):
             assert_readable(node, keys[1::2])
 
 
+@pytest.mark.extended
 def test_a_copy_without_memory_is_reported_everywhere(io):
     with cluster_of(io) as nodes:
         first, second, third = nodes.start_ready(3, "64MiB")
@@ -126,6 +130,7 @@ def test_a_copy_without_memory_is_reported_everywhere(io):
         assert metric(small, 'kvd_stalled_copies{reason="memory"}') == 0 and "stalled" not in listing(first)
 
 
+@pytest.mark.extended
 def test_a_node_stays_while_a_second_copy_fits_nowhere_else(io):
     with cluster_of(io) as nodes:
         first, second, third = nodes.start_ready(3, "256MiB")
@@ -143,6 +148,7 @@ def test_a_node_stays_while_a_second_copy_fits_nowhere_else(io):
         assert_readable(large, keys)
 
 
+@pytest.mark.extended
 def test_a_rollout_to_too_little_memory_halts_and_can_be_undone(io):
     """In Kubernetes it halts at the first small node."""
     with cluster_of(io, limits={"evictAfter": 1000, "leaveDelay": 0}) as nodes:
@@ -171,6 +177,7 @@ def test_a_rollout_to_too_little_memory_halts_and_can_be_undone(io):
         assert_readable(large, keys)
 
 
+@pytest.mark.extended
 def test_a_rollout_to_more_memory_goes_through_a_full_cluster(io):
     with cluster_of(io) as nodes:
         old = nodes.start_ready(3, "48MiB")

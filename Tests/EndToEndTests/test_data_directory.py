@@ -32,6 +32,7 @@ def write_until_stopped(node, name, acknowledged):
         return
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("before, after", [
     (1, 1), (3, 3), (3, 1), (1, 3), pytest.param(5, 5, marks=pytest.mark.extended)])
 def test_a_stop_of_all_nodes_under_load_loses_nothing(site, before, after):
@@ -60,6 +61,7 @@ def test_a_stop_of_all_nodes_under_load_loses_nothing(site, before, after):
     assert restored(node)["final"] and restored(node)["complete"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_retry_through_a_stop_of_all_nodes_is_not_applied_again(site, count):
     def send_all(nodes):
@@ -121,6 +123,7 @@ def test_the_cursors_of_a_log_outlast_stops_but_no_crash(site, was_removed):
     assert read(cursor) == (True, ["a", "b", "c"])
 
 
+@pytest.mark.extended
 def test_a_snapshot_that_exceeds_the_memory_waits_for_more(site):
     node, = site.start(0, memory="256MiB")
     for number in range(80):
@@ -159,6 +162,7 @@ def test_a_full_node_comes_back_with_the_same_memory(site, size):
     assert key_count(node) == written
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("source", ["journal", "snapshot"])
 @pytest.mark.parametrize(("count", "size"), [(3, 30_000_000), (8, 15_000_000)])
 def test_large_values_come_back_on_other_shards(site, source, count, size):
@@ -182,6 +186,7 @@ def test_a_full_cluster_comes_back_with_the_same_memory(site):
     until(lambda: all(key_count(node) == written for node in nodes), "all have every key")
 
 
+@pytest.mark.extended
 def test_a_restore_that_runs_out_of_memory_leaves_the_snapshot_as_it_is(site):
     node, = site.start(0, memory="256MiB")
     # Their bytes are fewer than 64 MiB, but leave no room for the store's reserve.
@@ -195,6 +200,7 @@ def test_a_restore_that_runs_out_of_memory_leaves_the_snapshot_as_it_is(site):
     assert key_count(node) == 1000 and restored(node)["final"]
 
 
+@pytest.mark.extended
 def test_nodes_that_left_early_wait_for_the_last_one(site):
     nodes = site.start(0, 1, 2)
     put(nodes[0], "/k", b"first")
@@ -211,6 +217,7 @@ def test_nodes_that_left_early_wait_for_the_last_one(site):
     assert get(early[0], "/k") == b"last"
 
 
+@pytest.mark.extended
 def test_after_a_crash_the_newest_snapshot_wins_although_its_node_is_late(site):
     nodes = site.start(0, 1, 2, every="1s")
     put(nodes[0], "/k", b"old")
@@ -263,6 +270,7 @@ def test_an_older_snapshot_is_used_only_on_request(site, harm):
     assert len(site.files(0, "*.damaged")) == was_there
 
 
+@pytest.mark.extended
 def test_another_keeper_makes_up_for_a_damaged_snapshot(site):
     nodes = site.start(0, 1, 2)
     put(nodes[0], "/k", b"v")

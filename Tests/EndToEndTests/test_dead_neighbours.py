@@ -10,6 +10,7 @@ from node import lasts
 HOSTS = 3
 
 
+@pytest.mark.extended
 @pytest.mark.both_backends
 @pytest.mark.parametrize("peer", ["0.0.0.0:3100", "[::]:3100"])
 def test_dead_join_addresses_cost_no_datagram(cluster, network, peer):

@@ -90,6 +90,7 @@ class TestNames:
         assert not has_founded(new) and new.call("GET", "/k").body == b"v"
         assert cluster.status(new)["cluster"] == cluster.status(others[0])["cluster"]
 
+    @pytest.mark.extended
     @pytest.mark.parametrize("expect", ["1", "3"])
     def test_a_node_that_starts_while_the_name_server_is_silent_waits_for_it(self, cluster, names, expect):
         others, new = self.replace(cluster, names, 3, "--expect", expect)

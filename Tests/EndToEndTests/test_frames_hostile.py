@@ -214,6 +214,7 @@ class TestSlowClients:
             assert len(wire.results(number, number % 40)) == number % 40
         reader.join()
 
+    @pytest.mark.extended
     def test_a_client_that_does_not_read_is_not_read_from(self, start):
         node = start("--cores", "1")
         with node.frames(receive_buffer=4096) as wire, node.frames() as other:
@@ -246,6 +247,7 @@ class TestSlowClients:
                         del counts[result.request]
             sender.join()
 
+    @pytest.mark.extended
     def test_time_outs_name_their_reason(self, start):
         node = start(limits={"headTimeout": 1000, "bodyTimeout": 1000, "idleTimeout": 1500})
         with node.frames(greet=False) as silent:

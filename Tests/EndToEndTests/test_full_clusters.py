@@ -52,6 +52,7 @@ def test_overwrites_succeed_while_the_copies_of_a_dead_node_do_not_fit(cluster):
     assert 507 not in seen and set(put_all(nodes[0], stored, value)) == {200}
 
 
+@pytest.mark.extended
 def test_a_node_rejoins_a_cluster_that_is_in_its_overdraft(cluster):
     hosts = cluster.network.hosts[:3]
     nodes = cluster.start(hosts, memory="32MiB")
@@ -63,6 +64,7 @@ def test_a_node_rejoins_a_cluster_that_is_in_its_overdraft(cluster):
     until(lambda: cluster.status(node) and metric(node, "kvd_keys") == len(stored), "all keys are copied", 60)
 
 
+@pytest.mark.extended
 def test_a_node_in_its_overdraft_catches_up_with_overwrites_and_deletes(cluster):
     nodes = cluster.start(cluster.network.hosts[:3], memory="32MiB")
     cluster.until_in_step(nodes)
@@ -73,6 +75,7 @@ def test_a_node_in_its_overdraft_catches_up_with_overwrites_and_deletes(cluster)
         assert {nodes[0].call("DELETE", path).status for path in stored[-100:]} == {204}
 
 
+@pytest.mark.extended
 def test_a_full_node_catches_up_when_deletes_follow_new_data(cluster):
     nodes = cluster.start(cluster.network.hosts[:3], "--cores", "1", memory="64MiB")
     cluster.until_in_step(nodes)
@@ -88,6 +91,7 @@ def test_a_full_node_catches_up_when_deletes_follow_new_data(cluster):
         fill(nodes[0], "/last", bytes(2000))
 
 
+@pytest.mark.extended
 def test_large_values_can_be_overwritten_in_a_full_cluster(cluster):
     nodes = cluster.start(cluster.network.hosts[:3], "--cores", "1", memory="64MiB")
     cluster.until_in_step(nodes)
@@ -124,6 +128,7 @@ def write_twice_over_frames(node, key, value):
         return [client.results(number, 1)[0].status for number in numbers]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("write_twice, size, cores, shards", [
     (write_twice_over_http, 1 << 20, 1, 1), (write_twice_over_http, 3 << 20, 1, 1),
     (write_twice_over_http, 1 << 20, 2, 1), (write_twice_over_http, 600_000, 2, 2),
@@ -144,6 +149,7 @@ def test_a_burst_into_a_small_cache_waits_and_keeps_its_order(cluster, write_twi
     assert {tuple(each) for each in seen[1::2]} <= {(201, 200), (201, 201)}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("clients", [1, 60])
 def test_chunked_uploads_wait_for_eviction(cluster, clients):
     nodes, chunks = start_small(cluster, "--evict", "lru"), b"10000\r\n%b\r\n" % bytes(65536) * 40 + b"0\r\n\r\n"

@@ -24,6 +24,7 @@ def small(request, start, cluster):
     return small
 
 
+@pytest.mark.extended
 def test_writes_that_add_no_data_succeed(small):
     node = small()
     assert node.call("PUT", "/v1/maps/bank", b'{"mode":"atomic"}').status == 200
@@ -41,6 +42,7 @@ def test_writes_that_add_no_data_succeed(small):
     assert len(fill(node, "/more", VALUE)) < len(stored) / 20, "the limit still applies to new keys"
 
 
+@pytest.mark.extended
 def test_eviction_spares_keys_that_are_read_and_new_keys(small):
     node = small("--evict", "lru")
     hot = [f"/hot{number}" for number in range(100)]
@@ -59,6 +61,7 @@ def test_eviction_spares_keys_that_are_read_and_new_keys(small):
     assert sum(hot_misses[50:]) <= 10, hot_misses
 
 
+@pytest.mark.extended
 def test_resident_memory_does_not_grow_with_the_size_of_values(start):
     node = start("--cores", "2", "--evict", "lru", memory="128MiB")
     empty = node.resident_bytes()
@@ -76,6 +79,7 @@ def test_one_core_of_a_cache_can_use_the_memory_of_all(start):
     assert metric(node, "kvd_evicted_total") == 0
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", ["batches", "pipelines"])
 def test_slow_readers_wait_instead_of_taking_memory(start, kind):
     node = start("--cores", "2", memory="32MiB")
@@ -112,6 +116,7 @@ def keys(name, count):
     return [f"/v1/maps/{name}/{number}" for number in range(count)]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("default", ["none", "lru"])
 def test_a_cache_does_not_evict_other_maps(small, default):
     node, value = small("--evict", default), bytes(10_000)

@@ -30,6 +30,7 @@ def occupy(volume, free):
                 file.write(bytes(min(excess, 1 << 16)))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("event", ["none", "restart", "another file"])
 def test_the_journal_resumes_once_the_data_is_smaller(small_site, event):
     node, = small_site.start(0)

@@ -98,6 +98,7 @@ def count_once(nodes, keys, count, disturb):
         assert ask("GET", alive.url, f"/v1/maps/counters/{key}?read=linearizable") == (200, str(len(told)).encode())
 
 
+@pytest.mark.extended
 def test_each_request_counts_once_though_workers_are_killed_and_stopped(nodes, workers):
     processes = [workers.over_http(nodes[number:] + nodes[:number]) for number in range(3)]
 
@@ -115,6 +116,7 @@ def test_each_request_counts_once_though_workers_are_killed_and_stopped(nodes, w
     count_once(nodes, 20, 2000, disturb)
 
 
+@pytest.mark.extended
 def test_each_request_counts_once_though_a_node_is_killed(nodes, workers):
     for number in range(3):
         workers.over_http(nodes[number:] + nodes[:number])

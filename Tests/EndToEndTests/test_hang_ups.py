@@ -29,6 +29,7 @@ def hang_up(connection, how):
     connection.close()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("how", ["close", "reset"])
 @pytest.mark.parametrize("depth", [1, 20], ids=["single", "paused"])
 def test_long_polls_are_released(start, how, depth):

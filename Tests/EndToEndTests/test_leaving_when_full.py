@@ -2,10 +2,13 @@
 
 import signal
 
+import pytest
+
 from data_directories import stop
 from node import own_cluster, until
 
 
+@pytest.mark.extended
 def test_a_leaver_exits_if_its_third_copies_do_not_fit(start):
     options = ("--cluster", own_cluster(), "--expect", "4", "--cores", "1")
     leaver, *others = nodes = [start(*options, memory="64MiB", is_ready=False) for _ in range(4)]

@@ -61,6 +61,7 @@ def test_last():
 '''
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("workers, modules", [(0, "a"), pytest.param(2, "ab", marks=pytest.mark.extended)])
 def test_exactly_the_tests_that_leave_processes_fail(tmp_path, workers, modules):
     for module in modules:

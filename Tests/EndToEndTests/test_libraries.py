@@ -212,6 +212,7 @@ def kill_and_restart_all(cluster, advance):
     advance()
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(240)
 def test_no_call_fails_through_kill_and_rolling_restart():
     # The clients know only the node that is killed.
@@ -306,6 +307,7 @@ def test_workers_and_loops_that_only_wait_leave_a_node_that_is_cut_off(network, 
                 network.cut(hosts[0], host)
 
 
+@pytest.mark.extended
 @each_library
 def test_errors_tell_not_applied_from_unknown(library):
     with running() as node, Driver(library, [node], timeout=1000) as kv:

@@ -82,6 +82,7 @@ def test_results_take_memory_only_while_writes_are_in_flight(each, trio):
             assert used() - before < 400_000 and not waiting.has_line
 
 
+@pytest.mark.extended
 def test_many_hanging_writes_do_not_hold_back_the_results_of_other_maps(each, trio):
     @each
     def _(library):
@@ -334,6 +335,7 @@ def test_streams_resume_after_an_outage_that_outlasts_the_timeout(each):
 # Replicas and locks
 
 
+@pytest.mark.extended
 def test_a_paused_client_claims_neither_a_current_replica_nor_its_lock(each):
     @each
     def _(library):
@@ -479,6 +481,7 @@ def test_a_batch_that_writes_a_key_twice_returns(each, trio, space):
             assert kv.get(map=name, key="ann") == "10"
 
 
+@pytest.mark.extended
 def test_connections_grow_neither_with_maps_nor_with_calls(each, trio, space):
     @each
     def _(library):

@@ -75,6 +75,7 @@ def test_a_duplicate_of_a_deletion_or_of_settings_changes_nothing(nodes, map_pat
         assert call(nodes[1], "GET", map_path)["settings"]["ttl"] == "1h"
 
 
+@pytest.mark.extended
 def test_a_deletion_that_was_paused_half_way_spares_later_writes(io):
     paths, headers = [f"/v1/maps/m/a{number}" for number in range(30_000)], {"Idempotency-Key": "once"}
     with settled_nodes(io, 3, memory="128MiB") as nodes, nodes[0].connect() as first:
@@ -92,6 +93,7 @@ def test_a_deletion_that_was_paused_half_way_spares_later_writes(io):
         assert call(nodes[1], "GET", "/v1/maps/m?count=true&read=linearizable")["count"] == len(paths)
 
 
+@pytest.mark.extended
 def test_a_deletion_with_a_key_removes_a_value_that_keeps_changing(nodes, map_path):
     with ThreadPoolExecutor(1) as pool:
         for attempt in range(5):

@@ -15,6 +15,7 @@ def assert_serves_calls(kv):
         assert kv.increment(map="m", key="n", by="1") == str(count)
 
 
+@pytest.mark.extended
 def test_requests_for_a_worker_do_not_block_that_worker(library):
     with running(memory="256MiB") as node, Driver(library, [node]) as kv:
         requests = [kv.start("send", map="m", key=str(n), type="add", value="1") for n in range(WAITERS)]

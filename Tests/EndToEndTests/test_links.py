@@ -90,6 +90,7 @@ def test_any_node_serves_any_key(three):
     assert sum(counter(node, "kvd_relayed_total") for node in three) > 40
 
 
+@pytest.mark.extended
 def test_the_load_generator_asks_the_owner_of_each_key(three):
     def relayed(*arguments):
         def count():
@@ -107,6 +108,7 @@ def test_the_load_generator_asks_the_owner_of_each_key(three):
     assert relayed() > 1000
 
 
+@pytest.mark.extended
 @pytest.mark.both_backends
 def test_values_of_any_size_pass(three):
     for size in VALUE_SIZES:
@@ -187,6 +189,7 @@ def test_a_batch_and_a_listing_reach_all_nodes(three):
     until(lambda: listed() == sorted(f"b{n}" for n in range(50)), "all is listed", 2)
 
 
+@pytest.mark.extended
 @pytest.mark.both_backends
 def test_a_killed_node_costs_only_retriable_answers(three):
     """And none that says that something failed which may have happened."""

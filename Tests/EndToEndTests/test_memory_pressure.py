@@ -59,6 +59,7 @@ def test_watchers_that_wait_for_the_node_are_not_disconnected(start):
         assert peak_bytes(node) < BOUND
 
 
+@pytest.mark.extended
 def test_one_message_for_many_long_polls_stays_within_the_bound(start):
     node = full_node(start, 8)
     assert node.call("DELETE", "/v1/maps/m/large").status == 204, "space for the message"

@@ -22,7 +22,7 @@ from writers import Write, Writers, probe
 
 # The last host is the client's.
 HOSTS = 4
-QUICK = ("tcp-blocked-at-follower", "cut-between-followers", "stuck-core-1-of-follower")
+QUICK = ("tcp-blocked-at-follower",)
 # For a node that has failed for the first time to serve again, including its back-off.
 RETURN_SECONDS = 20
 
@@ -255,6 +255,7 @@ def test_a_read_waits_while_the_copy_of_its_value_crosses_a_slow_link(roles):
         roles.follower.host.network.slow(roles.follower.host)
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("roles", [1], indirect=True, ids=["one-copy"])
 @pytest.mark.parametrize("role", ["leader", pytest.param("follower", marks=pytest.mark.extended)])

@@ -4,6 +4,8 @@ import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from http1 import request
 from node import until
 
@@ -42,6 +44,7 @@ def pipeline(node, stop):
     return number, wrong
 
 
+@pytest.mark.extended
 def test_requests_stay_in_order_while_a_node_joins_and_leaves(cluster):
     nodes = cluster.start(cluster.network.hosts[:3])
     cluster.until_one(nodes)

@@ -294,6 +294,7 @@ class TestMemory:
             assert node.call("PUT", f"/k{i % 10}", bytes([i % 256]) * MIB).status in (200, 201), i
         assert node.resident_bytes() < 300 * MIB
 
+    @pytest.mark.extended
     def test_small_values_coming_and_going_need_no_more_memory(self, start):
         node = start("--evict", "none", memory="64MiB")
         with node.connect() as connection:

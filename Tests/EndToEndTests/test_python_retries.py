@@ -35,6 +35,7 @@ def test_a_write_acknowledges_all_before_the_oldest_unfinished_one(connect, prox
         (1, 1), (2, 2), *((sequence, 3) for sequence in range(3, 304)), (304, 304)]
 
 
+@pytest.mark.extended
 def test_a_stuck_write_does_not_fill_the_memory_of_a_node_with_later_results(connect, start):
     with Proxy(start("--cores", "1", "--evict", "lru", memory="64MiB")) as proxy:
         values = connect(proxy.address, timeout=25).map("cache")

@@ -225,6 +225,7 @@ def test_takes_report_dead_letters_that_block_a_group(io: str) -> None:
         assert queue.take()
 
 
+@pytest.mark.extended
 def test_a_cache_that_is_full_of_jobs_refuses_appends_at_once(io: str) -> None:
     with settled_nodes(io, 3, "--evict", "lru", memory="32MiB") as nodes:
         queue = Queue(nodes[0]).configure(trim=True)
@@ -248,6 +249,7 @@ def test_a_node_that_is_full_of_dead_letters_can_be_emptied(io: str, remedy: str
         assert queue.figures() == (0, 0, 0)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("count", [1, pytest.param(3, marks=extended)])
 def test_a_queue_that_keeps_up_passes_more_than_the_memory(io: str, count: int) -> None:
     with settled_nodes(io, count, memory="32MiB") as nodes:

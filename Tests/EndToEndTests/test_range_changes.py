@@ -17,6 +17,7 @@ def nodes(request, io):
         yield nodes
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("mode", "games", "players"), [("replicated", 3, 4000), ("atomic", 40, 300)])
 def test_prefixes_are_sorted_by_value_while_their_indexes_are_built(nodes, map_path, mode, games, players):
     """Forty prefixes in two orders need more indexes than a map may have."""

@@ -64,6 +64,7 @@ def test_a_pause_does_not_shorten_the_wait_for_a_late_member(site):
     assert paused - began + time.monotonic() - resumed > 1.8
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("every", ["1h", "off"])
 def test_nodes_that_start_one_by_one_with_expect_1_keep_the_revisions(site, every):
     nodes = site.start(0, 1, 2, every=every, arguments=THREE)
@@ -76,6 +77,7 @@ def test_nodes_that_start_one_by_one_with_expect_1_keep_the_revisions(site, ever
         put(node, f"/{number}?sync=true", b"v")
 
 
+@pytest.mark.extended
 def test_a_full_cache_evicts_no_key_for_a_node_that_starts_late(site):
     options = {"memory": "32MiB", "every": "off", "arguments": ("--evict", "lru")}
     nodes = site.start(0, 1, 2, 3, **options)
@@ -90,6 +92,7 @@ def test_a_full_cache_evicts_no_key_for_a_node_that_starts_late(site):
     assert run_kvd("keys", "--count", "--node", site.start(3, **options)[0].url).stdout == "25000\n"
 
 
+@pytest.mark.extended
 def test_a_founder_without_a_directory_leaves_a_cluster_with_synced_writes(site):
     nodes = site.start(0, 1, 2, arguments=THREE)
     put(nodes[0], "/k?sync=true", b"v")
@@ -139,6 +142,7 @@ def test_a_node_that_is_left_alone_refuses_synced_writes_until_the_operator_agre
     put(nodes[0], "/k?sync=true", b"alone")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("has_join", [False, True], ids=["expect", "join"])
 @pytest.mark.parametrize(("end", "survivors"), [(kill, 1), (stop, 1), (kill, 2)])
 def test_recover_returns_once_the_survivors_serve_without_the_expected_nodes(site, end, survivors, has_join):
@@ -173,6 +177,7 @@ def test_a_cluster_with_one_copy_that_was_scaled_to_one_node_restarts_alone(site
     assert get(site.start(0, arguments=("--replicas", "1"))[0], "/k") == b"v"
 
 
+@pytest.mark.extended
 def test_a_directory_that_was_rolled_back_does_not_replace_newer_ones(site):
     first, = site.start(0, every="off")
     put(first, "/old?sync=true", b"v")

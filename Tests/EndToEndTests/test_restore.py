@@ -89,6 +89,7 @@ class TestFounding:
         until(lambda: others[0].call("GET", "/counter").status == 200, "the data is back", 60)
         until(lambda: [keys(node) >= 100_001 for node in others] == [True, True], "both have all keys")
 
+    @pytest.mark.extended
     @pytest.mark.parametrize("has_majority", [True, False], ids=["majority", "no majority"])
     def test_an_operator_goes_on_when_nobody_has_the_file(self, cluster, large, has_majority):
         first, = cluster.start(cluster.network.hosts[:1], "--expect", "3", "--restore", str(large), is_ready=False)

@@ -28,6 +28,7 @@ def test_a_drained_queue_does_not_finish_the_jobs_of_another_log(start, file):
     assert len(new.drain()) == 10
 
 
+@pytest.mark.extended
 def test_hidden_keys_stay_hidden_after_the_settings_of_their_map_were_reclaimed(start, file):
     source, target = start("--cores", "1"), start("--cores", "1")
     configure(source, MAP, mode="atomic")
@@ -96,6 +97,7 @@ def test_a_restored_mode_does_not_hide_existing_keys(start, file, mode):
     assert settings(node) == saved
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("size", [1, 3])
 def test_keys_that_were_restored_into_a_synced_map_survive_a_crash(start, site, file, size):
     source, nodes = start(), site.start(*range(size), every="off")

@@ -40,6 +40,7 @@ def limit_file_size(size):
     return lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (size, size))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("origin", ["unrelated", "copied"])
 def test_the_operator_decides_between_two_histories(site, origin):
     run_alone(site, 0, "/shared")
@@ -203,6 +204,7 @@ def test_a_hung_disk_blocks_no_other_node_and_is_reported(site):
           "the disk is reported", 20)
 
 
+@pytest.mark.extended
 def test_a_full_disk_blocks_no_other_node_and_is_reported(site):
     three = ("--expect", "3")
     nodes = site.start(0, 1, 2, arguments=three)

@@ -75,6 +75,7 @@ def test_reading(all):
         assert result["value"].encode() == written[0]
 
 
+@pytest.mark.extended
 def test_touching(all):
     for node, path, everywhere, written in stored(all):
         assert shown(node.call("GET", f"{path}?touch=1h")) == written

@@ -22,6 +22,7 @@ def connect(host, node):
     return host.inside(node.connect_plainly)
 
 
+@pytest.mark.extended
 @pytest.mark.both_backends
 def test_a_slow_reader_outlasts_the_send_timeout(cluster, slow_host):
     """One send takes two seconds at this rate."""

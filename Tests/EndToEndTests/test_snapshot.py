@@ -193,6 +193,7 @@ def test_a_log_gives_way_on_all_nodes(io, tmp_path, victim):
         assert after["last"] >= 41 and after["messages"][0]["value"] in ("38", "39", "next")
 
 
+@pytest.mark.extended
 def test_while_clients_write_and_a_node_is_killed(io, tmp_path):
     """What nobody changes is there exactly once, whatever else happens; and all that is there was written."""
     with nodes(io, 3) as (all, _):

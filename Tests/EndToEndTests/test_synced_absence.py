@@ -36,6 +36,7 @@ def batch(node, operation, query=""):
                       for result in call(node, "POST", f"/v1/batch{query}", json.dumps(body))), "it is confirmed", 30)
 
 
+@pytest.mark.extended
 @each_size
 @pytest.mark.parametrize(("mode", "query"), [
     ("replicated", "prefix=a/&"), ("atomic", "prefix=a/&"), ("replicated", ""), ("atomic", "")])

@@ -171,6 +171,7 @@ def test_each_kind_survives_as_the_last_write_before_the_crash(site, count, by_r
     check_survival(site, count, by_request, [[name] for name in WRITES])
 
 
+@pytest.mark.extended
 @each_size
 def test_synced_appends_survive_a_crash_of_all_nodes(site, count):
     node = restart(site, count)
@@ -180,6 +181,7 @@ def test_synced_appends_survive_a_crash_of_all_nodes(site, count):
         assert node.call("GET", f"/v1/logs/{path.split('/')[-1]}").json()["last"] == 1, path
 
 
+@pytest.mark.extended
 @each_size
 @each_source
 def test_synced_writes_are_refused_without_data_directories(start, count, by_request):
@@ -229,6 +231,7 @@ def test_the_map_command_sets_and_keeps_the_setting(start):
     assert "sync" not in kvd("map", "m", "--sync", "off")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("has_directory", [True, False])
 def test_commands_ask_for_sync(start, site, has_directory):
     node = site.start(0)[0] if has_directory else start()

@@ -14,6 +14,7 @@ def turns(node):
     return metric(node, "kvd_turns_total")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("clients, outcomes", [(4, {200, 204}), (32, {200, 204, 503})])
 def test_edits_take_a_turn_each_however_much_is_queued_behind_them(start, clients, outcomes):
     node = start("--cores", "1", memory="64MiB")

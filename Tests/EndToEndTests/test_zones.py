@@ -19,6 +19,7 @@ def listing(node):
     return node.host.run([BINARY, "ls", "--once", f"{node.host.address}:3000"]).stdout
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("zones, replicas, shares, fault", [
     ("aabbcc", 3, (1, 1, 1), "crash"),
