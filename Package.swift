@@ -12,33 +12,19 @@ func released(_ flag: String) -> [SwiftSetting] {
   isChecked ? [] : [.unsafeFlags([flag], .when(configuration: .release))]
 }
 
-/// Turns off passes of the Swift optimizer. The compiler ignores a name that it does not know.
-func without(_ passes: String...) -> [SwiftSetting] {
-  [.unsafeFlags(passes.flatMap { ["-Xllvm", "-sil-disable-pass=\($0)"] })]
-}
-
-/// This pass takes a tenth of the time of modules that use `Core`, and later passes remove the same loads.
-let withoutMandatoryLoadElimination = without("mandatory-redundant-load-elimination")
-
-/// For the checked build: these passes take a sixth of the optimizer's time, and LLVM repeats most of their work.
-let fewerPasses =
-  withoutMandatoryLoadElimination
-  + without(
-    "early-redundant-load-elimination", "redundant-load-elimination", "dead-store-elimination",
-    "loop-invariant-code-motion", "arc-sequence-opts", "bcopts")
-
 /// The strictest language mode, with warnings as errors. The modules that simulated clusters run use this alone, so the
 /// checked build optimizes them, which runs ten times as fast.
 let tested: [SwiftSetting] =
   [.swiftLanguageMode(.v6), .treatAllWarnings(as: .error)]
-  + checked("-DDEBUG", "-enable-testing", "-assert-config", "Debug") + (isChecked ? fewerPasses : [])
+  + checked("-DDEBUG", "-enable-testing", "-assert-config", "Debug")
 
 /// For all other targets: the checked build does not optimize them, which compiles four times as fast. A separate job
 /// for the module file would parse and expand everything twice.
 let settings = tested + checked("-Onone", "-no-emit-module-separately-wmo")
 
 /// For the small modules that the engine calls per request: other modules may inline and specialize all their code, as
-/// if it were their own. KVClient depends on none of them. Together with `-enable-testing` this does not link.
+/// if it were their own. That saves a sixth of the instructions of a replicated PUT (`Benchmarks/instructions.py`).
+/// KVClient depends on none of them. Together with `-enable-testing` this does not link.
 let inlined = tested + released("-enable-cmo-everything")
 
 /// With that option, Swift 6.3 emits identical specializations of standard library functions as strong symbols in each
@@ -46,9 +32,6 @@ let inlined = tested + released("-enable-cmo-everything")
 let inlinedLinking: [LinkerSetting] = [
   .unsafeFlags(["-Xlinker", "--allow-multiple-definition"], .when(configuration: .release))
 ]
-
-/// For Engine and Endpoints, which every build has to wait for.
-let engine = tested + withoutMandatoryLoadElimination
 
 /// For modules that are not on the path of a request: optimizing for size compiles faster.
 let cold = released("-Osize")
@@ -99,8 +82,8 @@ let rest: [Target] = [
   .target(name: "Topology", dependencies: ["Basics", "ServerWire", "Wire"], swiftSettings: inlined),
   .target(name: "ControlPlane", dependencies: foundation, swiftSettings: tested + cold),
   .target(name: "Journal", dependencies: foundation, swiftSettings: inlined),
-  .target(name: "Engine", dependencies: foundation + ["Journal"], swiftSettings: engine),
-  .target(name: "Endpoints", dependencies: foundation + ["Engine"], swiftSettings: engine),
+  .target(name: "Engine", dependencies: foundation + ["Journal"], swiftSettings: tested),
+  .target(name: "Endpoints", dependencies: foundation + ["Engine"], swiftSettings: tested),
   .target(
     name: "Node", dependencies: foundation + ["ControlPlane", "Journal", "KVClientCore"], swiftSettings: tested + cold),
   .target(name: "CoreStub", dependencies: foundation, swiftSettings: tested),
