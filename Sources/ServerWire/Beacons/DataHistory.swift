@@ -31,8 +31,9 @@ package struct DataHistory: Equatable, Sendable {
     (self.runs, self.lastLoss) = (Array(runs.prefix(Self.maximumRuns)), lastLoss)
   }
 
-  /// Whether older runs may have been dropped for lack of space. Otherwise the oldest run has no id: it is the beginning
-  /// of the data, or a snapshot without a history. The number of runs cannot tell, since `ancestry` omits newer ones.
+  /// Whether older runs may have been dropped for lack of space. Otherwise the oldest run has no id: it is the
+  /// beginning of the data, or a snapshot without a history. The number of runs cannot tell, since `ancestry` omits
+  /// newer ones.
   package var hasForgottenRuns: Bool { runs.count == Self.maximumRuns || runs.last?.id ?? 0 != 0 }
 
   /// Whether the data descends from a snapshot of the run `id`; nil if the history is too short to tell.
