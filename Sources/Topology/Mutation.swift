@@ -68,6 +68,8 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case skipsProbation
   /// A link that reconnects quickly never fails, however often it times out.
   case toleratesLossyLinks
+  /// Only links that are slow at the moment count, so that two slow members of three are taken out in turn.
+  case forgetsSlowLinks
   /// A fence waits for a holder that is down, even if that one has promised a log that others have too.
   case waitsForCoveredHolders
   /// An owner keeps a partition although only other members reach a majority of its copies.

@@ -76,6 +76,28 @@ import Wire
     #expect(plan.victims(leader: 0, canResign: true) { recent.peers(of: $0, 30 * second) } == [1])
   }
 
+  @Test("a slow link causes no failover while every majority has recently had one")
+  func twoSlowMembers() {
+    let members = (1...3).map { Member(id: NodeID(high: $0, low: $0), peer: .none) }
+    let topology = Topology(founding: a, copies: 3, members: members, voters: [a], index: LogIndex(1))
+    func victims(earlier: FaultReport, current: FaultReport, at time: UInt64) -> [Int] {
+      var (recent, reports) = (RecentFaults(), FaultReports())
+      recent.note(earlier, of: b, topology, second)
+      recent.note(current, of: a, topology, time * second)
+      reports.note(current, of: a, settings, time * second)
+      let slowLinks = recent.slowLinks(time * second)
+      let plan = FailoverPlan(topology, reports, isHeard: [true, true, true], slowLinks: slowLinks)
+      let victims = plan.victims(leader: 0, canResign: true) { _ in 0 }
+      #expect(!victims.isEmpty || plan.stranded.isEmpty)
+      return victims
+    }
+    let (both, third) = (FaultReport(slow: [0, 2]), FaultReport(slow: [2]))
+    #expect(victims(earlier: both, current: third, at: 20) == [])
+    #expect(victims(earlier: both, current: third, at: 40) == [2])
+    #expect(victims(earlier: both, current: FaultReport(failed: [2]), at: 20) == [2])
+    #expect(victims(earlier: FaultReport(slow: [0, 2], isSaturated: true), current: third, at: 20) == [2])
+  }
+
   @Test("a cut between two groups is bridged if each has most copies of a partition")
   func cutBetweenGroups() {
     let members = (1...5).map { Member(id: NodeID(high: $0, low: $0), peer: .none) }

@@ -165,6 +165,16 @@ def test_overload_of_equally_slow_links_causes_no_failover(client, roles):
 
 
 @pytest.mark.extended
+@pytest.mark.timeout(180)
+def test_two_slow_nodes_of_three_are_not_taken_out_of_service_in_turn(roles, writers):
+    with injected(slow_follower, roles), injected(slow_follower, Roles(roles.leader, roles.other, roles.follower)):
+        lasts(60)
+    # The leader may blame each node once before it has seen all three links under load.
+    assert sum(len(node.events_named("member taken out of service")) for node in roles) <= 3
+    assert writers.lost(roles.leader) == []
+
+
+@pytest.mark.extended
 @pytest.mark.parametrize("fault, metric", [("cut-between-followers", "kvd_cluster_failed_links"),
                                            ("stuck-core-1-of-follower", "kvd_stalled_cores")])
 def test_a_metric_shows_the_fault_while_it_lasts(cluster, client, roles, fault, metric):

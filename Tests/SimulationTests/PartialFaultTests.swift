@@ -34,6 +34,7 @@ import Testing
       Bug(control: .returnsAtOnce, kind: .flapping, catcher: .failsOver),
       Bug(control: .skipsProbation, kind: .flapping, catcher: .failsOver),
       Bug(control: .toleratesLossyLinks, kind: .lossyNode, catcher: .failsOver),
+      Bug(control: .forgetsSlowLinks, kind: .twoSlowNodes, catcher: .failsOver),
       Bug(control: .keepsCutOffOwners, kind: .groupCut, catcher: .failsOver),
       Bug(control: .bridgesWithoutStandIns, kind: .lateGroupCut, catcher: .failsOver),
       Bug(control: .keepsLeadership, kind: .leaderCut, catcher: .failsOver),

@@ -52,7 +52,8 @@ extension ControlPlane {
     failover.reports.expire(now)
     guard !failover.reports.isEmpty || topology.members.contains(where: { $0?.state == .down }) else { return nil }
     let isHeard = topology.members.map { $0.map { $0.id == id || self.isHeard($0.id, now) } ?? false }
-    return FailoverPlan(topology, failover.reports, isHeard: isHeard)
+    let slowLinks = settings.has(.forgetsSlowLinks) ? [:] : failover.recent.slowLinks(now)
+    return FailoverPlan(topology, failover.reports, isHeard: isHeard, slowLinks: slowLinks)
   }
 
   /// Marks the members down that the plan blames. A new leader first waits for everybody's reports.

@@ -15,8 +15,10 @@ struct FailoverPlan: Sendable {
   /// The active members that work, and reach all that serve.
   private let bridges: [Int]
 
-  /// - Parameter isHeard: by slot; true for the leader itself.
-  init(_ topology: Topology, _ reports: FaultReports, isHeard: [Bool]) {
+  /// - Parameters:
+  ///   - isHeard: by slot; true for the leader itself.
+  ///   - slowLinks: the links of each member that have recently been slow or lossy.
+  init(_ topology: Topology, _ reports: FaultReports, isHeard: [Bool], slowLinks: [NodeID: [NodeID]] = [:]) {
     self.topology = topology
     self.isHeard = isHeard
     let members = topology.members
@@ -31,7 +33,14 @@ struct FailoverPlan: Sendable {
     servingCount = isServing.count { $0 }
     let includes = members.indices.map { isServing[$0] || isHeard[$0] && members[$0]?.state == .down }
     included = includes.indices.filter { includes[$0] }
-    let graph = FaultGraph(members.map { $0.flatMap { reports[$0.id] } }, includes: includes)
+    let slowReports: [FaultReport?] = members.map { member in
+      member.flatMap { slowLinks[$0.id] }.map { FaultReport(suspected: $0.compactMap(topology.slot(of:))) }
+    }
+    // If every majority has a slow link, a failover only moves the load from one slow member to another.
+    let slow: [Int] = FaultGraph(slowReports, includes: includes).cover { _ in 0 }
+    let graph = FaultGraph(
+      members.map { $0.flatMap { reports[$0.id] } }, includes: includes,
+      toleratesCongestion: 2 * slow.count >= included.count)
     self.graph = graph
     bridges = members.indices.filter { slot in
       isServing[slot] && members[slot]?.state == .active && !graph.isStalled[slot]

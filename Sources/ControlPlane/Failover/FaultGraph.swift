@@ -10,13 +10,14 @@ struct FaultGraph: Sendable {
   /// - Parameters:
   ///   - reports: by slot.
   ///   - includes: by slot, whether the member counts. Others have no edges.
-  init(_ reports: [FaultReport?], includes: [Bool]) {
+  ///   - toleratesCongestion: whether slow and lossy links count only as suspected.
+  init(_ reports: [FaultReport?], includes: [Bool], toleratesCongestion: Bool = false) {
     var neighbours = [Set<Int>](repeating: [], count: includes.count)
     var failed = neighbours
     isStalled = includes.indices.map { includes[$0] && reports[$0]?.hasStalledCore == true }
     let congestion = Congestion(reports, includes: includes)
     for case (let slot, let report?) in reports.enumerated() where includes[slot] {
-      let bad = report.failed.map(Int.init) + congestion.failedLinks(of: slot)
+      let bad = report.failed.map(Int.init) + (toleratesCongestion ? [] : congestion.failedLinks(of: slot))
       for (position, other) in (bad + (report.slow + report.suspected).map(Int.init)).enumerated()
       where other != slot && other < includes.count && includes[other] {
         neighbours[slot].insert(other)

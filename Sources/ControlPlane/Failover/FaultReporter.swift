@@ -75,8 +75,12 @@ struct RecentFaults: Sendable {
   private var links: [NodeID: [NodeID: UInt64]] = [:]
   /// When a link of each member was last reported as failed, not merely suspected.
   private var failedAt: [NodeID: UInt64] = [:]
+  /// For each member, when it last reported its link to each other member as slow or lossy without being overloaded.
+  private var slowAt: [NodeID: [NodeID: UInt64]] = [:]
 
   private static var memory: UInt64 { 60_000 * ClusterSettings.millisecond }
+  /// As long as it can take to detect a slow link.
+  private static var slowMemory: UInt64 { 30_000 * ClusterSettings.millisecond }
 
   mutating func note(_ report: FaultReport, of node: NodeID, _ topology: Topology, _ now: UInt64) {
     let failed = report.failed + report.slow + report.behind
@@ -86,6 +90,14 @@ struct RecentFaults: Sendable {
       links[node, default: [:]][other] = now
       links[other, default: [:]][node] = now
     }
+    for slot in report.slow.map(Int.init) where !report.isSaturated && slot < topology.members.count {
+      if let other = topology.members[slot]?.id { slowAt[node, default: [:]][other] = now }
+    }
+  }
+
+  /// The links of each member that have recently been slow or lossy. They look sound whenever they have no load.
+  func slowLinks(_ now: UInt64) -> [NodeID: [NodeID]] {
+    slowAt.mapValues { $0.compactMap { now < $0.value + Self.slowMemory ? $0.key : nil } }
   }
 
   /// The number of members to which a member has had a bad link.
@@ -97,5 +109,6 @@ struct RecentFaults: Sendable {
   mutating func keep(_ isMember: (NodeID) -> Bool) {
     failedAt = failedAt.filter { isMember($0.key) }
     links = links.filter { isMember($0.key) }.mapValues { $0.filter { isMember($0.key) } }
+    slowAt = slowAt.filter { isMember($0.key) }.mapValues { $0.filter { isMember($0.key) } }
   }
 }

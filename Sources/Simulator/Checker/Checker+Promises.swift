@@ -107,9 +107,15 @@ extension World {
     case .lost, .remnants: checker.violate(.noLoneMajority, "\(name(number)) declares writes lost", now)
     case .memberState(let node, .down) where hosts[number].control!.standing.role == .leader:
       partial.failovers += 1
-      // A flapping node must work for 5, 7 and 9 s before it returns.
-      let allowed =
-        kind == .flapping ? partial.calmSeconds < 5 ? 1 : 3 : kind == .slowLinks || kind == .overload ? 0 : .max
+      let allowed: Int =
+        switch kind {
+        case .slowLinks, .overload: 0
+        // A flapping node must work for 5, 7 and 9 s before it returns.
+        case .flapping: partial.calmSeconds < 5 ? 1 : 3
+        // The leader may blame each node once before it has seen all three links under load.
+        case .twoSlowNodes: 3
+        default: .max
+        }
       guard partial.failovers > allowed else { return }
       checker.violate(.failsOver, "\(kind.rawValue): failover \(partial.failovers), of \(checker.name(of: node))", now)
     case .memberState(_, .active) where kind == .slowNode || kind == .lossyNode:

@@ -225,7 +225,9 @@ struct Workload {
     if options.partialFault == .slowLinks, request.key == 0, chance.permille(options.longValues) {
       request.kind = .put("v\(serial)~\(250_000 + chance.below(100_000))")
     }
-    if options.partialFault == .slowNode, !isDelete { request.kind = .put("v\(serial)~\(PartialFault.slowNodeValue)") }
+    if [.slowNode, .twoSlowNodes].contains(options.partialFault), !isDelete {
+      request.kind = .put("v\(serial)~\(PartialFault.slowNodeValue)")
+    }
     let tags = keys[request.key].tags
     switch chance.below(10) {
     case 0: request.condition = .absent

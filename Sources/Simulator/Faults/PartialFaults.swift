@@ -32,6 +32,8 @@ package struct PartialFault: Sendable {
     case slowLinks = "slow links"
     /// One node sends so slowly that a single ordinary value outlasts a request's timeout.
     case slowNode = "slow node"
+    /// The same for two of three nodes, so that no failover helps.
+    case twoSlowNodes = "two slow nodes"
     /// One node loses 30 % of its TCP segments, or of all its packets.
     case lossyNode = "lossy node"
     /// Every node is late with everything.
@@ -57,6 +59,8 @@ package struct PartialFault: Sendable {
   var injected: Kind?
   /// The host at fault, if the fault is one host's.
   var culprit: Int?
+  /// The only host that is not slow, if two are.
+  var fastHost: Int?
   /// From when requests through ready nodes must succeed.
   var recoveredBy = UInt64.max
   /// The partitions that have lost the majority of their copies.
@@ -118,10 +122,12 @@ extension SimulationOptions {
       // The values are a hundredth of the longest ones, and so are the rates.
       options.limits.linkMinimumRate /= 100
     case .slowNode: options.clients = 6
+    case .twoSlowNodes: (options.hosts, options.clients, options.seconds) = (3, 6, 70)
     case .flapping: options.seconds = 70
     default: break
     }
-    if chance.below(50) == 0, ![.stop, .handOver, .flapping, .slowLinks, .slowNode, .overload].contains(kind) {
+    let brief: [PartialFault.Kind] = [.stop, .handOver, .flapping, .slowLinks, .slowNode, .twoSlowNodes, .overload]
+    if chance.below(50) == 0, !brief.contains(kind) {
       (options.seconds, options.think) = (630, 400)
     }
     options.settings.expect = options.hosts
@@ -185,6 +191,7 @@ extension World {
     case .blackHole, .slowNode:
       // It is a fault only once a large segment is sent.
       (partial.culprit, partial.recoveredBy) = (victim, .max)
+    case .twoSlowNodes: (partial.fastHost, partial.recoveredBy) = (victim, .max)
     case .lossyNode:
       // It is a fault only once a request fails.
       (partial.culprit, partial.recoveredBy, partial.losesDatagrams) = (victim, .max, chance.permille(500))
@@ -311,14 +318,19 @@ extension World {
   var sendBuffer: Int { suffers(.slowLinks) ? PartialFault.slowBuffer : Pipe.buffer }
 
   /// Whether a host's sends arrive in small segments.
-  func isSlow(_ host: Int) -> Bool { suffers(.slowLinks) || suffers(.slowNode) && host == partial.culprit }
+  func isSlow(_ host: Int) -> Bool {
+    suffers(.slowLinks) || suffers(.slowNode) && host == partial.culprit
+      || suffers(.twoSlowNodes) && host != partial.fastHost
+  }
 
   /// When a segment arrives that a sound link would deliver at `time`. A slow node is at fault once it is 4 s behind.
   mutating func arrival(of count: Int, from: Int, to: Int, at time: UInt64) -> UInt64 {
     guard from >= 0, to >= 0, isSlow(from) else { return time }
-    guard suffers(.slowNode) else { return time + UInt64(count) * PartialFault.slowByte }
+    if suffers(.slowLinks) { return time + UInt64(count) * PartialFault.slowByte }
     let arrival = time + UInt64(count) * PartialFault.slowNodeByte
-    if arrival > now + 4 * World.second { partial.recoveredBy = min(partial.recoveredBy, now + PartialFault.failover) }
+    if suffers(.slowNode), arrival > now + 4 * World.second {
+      partial.recoveredBy = min(partial.recoveredBy, now + PartialFault.failover)
+    }
     return arrival
   }
 
