@@ -99,8 +99,11 @@ final class RangeReader {
   /// Replaces a source with one for each shard or node that has some of its partitions.
   private func route(_ source: RangeSource, _ context: inout some TaskHost) {
     var local: PartitionSet = source.query.partitions
-    if !isRelayed {
-      local = local.intersection(query.needsOwners ? context.cluster.routes.owned : context.cluster.routes.readable)
+    // Given `?:` between these sets, Swift 6.3 copies the result after it has freed the accessor's frame.
+    if !isRelayed, query.needsOwners {
+      local = local.intersection(context.cluster.routes.owned)
+    } else if !isRelayed {
+      local = local.intersection(context.cluster.routes.readable)
     }
     var places: [(place: Destination, partitions: PartitionSet)] = []
     var probe: Operation = Self.operation(for: 0, &context)
