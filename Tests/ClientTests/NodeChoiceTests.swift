@@ -45,8 +45,10 @@ import Wire
   func cutOff(address: String, token: [UInt8]) throws {
     var network: TestNetwork = connected(to: address, token: token)
     if address == "balancer" { network.unreachable = ["10.0.0.1:3100", "10.0.0.2:3100", "10.0.0.3:3100"] }
-    network.store.ring!.owners = [UInt16](repeating: UInt16(network.node.id.low - 1), count: partitionCount)
-    network.store.ring!.version += 1
+    var ring = try #require(network.store.ring)
+    ring.owners = [UInt16](repeating: UInt16(network.node.id.low - 1), count: partitionCount)
+    ring.version += 1
+    network.store.ring = ring
     network.pass(200)
     network.store.cutOff = [network.node.id]
     let poll: ClientOperation = try ClientJob.question(map: [109], type: "t")
