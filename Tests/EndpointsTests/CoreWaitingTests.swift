@@ -54,5 +54,9 @@ import Wire
     #expect(answer.text.contains(hasData ? "should use that one" : "should use this one"))
     #expect(node.ask("GET", "/readyz").status == answer.status)
     #expect(node.ask("GET", "/v1/cluster").text.contains("\"members\":2"))
+    street.nodes[0].rivals.forget(street.now + ClusterLimits.rivalLead + 1)
+    node.adopt(ClusterView(street.nodes[0]))
+    let later = node.ask("GET", "/readyz?verbose")
+    #expect(later.status == 200 && later.text.contains("is silent now") && !later.text.contains("restart"))
   }
 }

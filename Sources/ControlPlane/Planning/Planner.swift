@@ -127,7 +127,7 @@ extension ControlPlane {
   }
 
   private func admitNewcomers(_ topology: Topology, _ now: UInt64) {
-    let isOutranked: Bool = rivals.hasSenior(to: topology, now)
+    let isOutranked: Bool = rivals.hasSenior(to: topology)
     for newcomer in planner.newcomers where understandsCluster(newcomer, topology) {
       guard !isOutranked || topology.slot(of: newcomer.id) != nil else { continue }
       var changed: Topology = topology

@@ -92,6 +92,12 @@ extension NodeReport {
             + "To use that data, stop this cluster and empty its directories. "
             + "To discard it, run kvd recover on one of them.")
       }
+      guard !$0.isSilent else {
+        return Warning(
+          name: "rivals",
+          text: "Another cluster with the same name was at \($0.address), but is silent now. "
+            + "If it has stopped, this warning ends within a minute.")
+      }
       let size = $0.size > 0 ? " of \($0.size) node\($0.size == 1 ? "" : "s")" : ""
       let use = $0.isLed ? "clients should use \($0 == preferred ? "that" : "this") one" : "it has no leader"
       let junior: String =

@@ -15,6 +15,8 @@ package struct Rivals: Sendable {
     package fileprivate(set) var isLed: Bool
     /// Whether its nodes have restarted with older data, and wait for this cluster to stop.
     package fileprivate(set) var isDisplaced: Bool = false
+    /// Whether it has not been heard for `ClusterLimits.rivalLead`.
+    package fileprivate(set) var isSilent: Bool = false
     /// Whether it has nothing but what it restored from a file; nil if none of its members was heard.
     fileprivate var hasOnlyRestoredData: Bool?
     /// Nil if none of its members was heard.
@@ -70,7 +72,7 @@ package struct Rivals: Sendable {
     }
     // A report from a member of this cluster has that member's address.
     if size != nil { all[place].address = address }
-    all[place].heard = now
+    (all[place].heard, all[place].isSilent) = (now, false)
     return known == nil
   }
 
@@ -94,6 +96,7 @@ package struct Rivals: Sendable {
   package mutating func forget(_ now: UInt64) {
     all.removeAll { $0.heard + ($0.isDisplaced ? ClusterLimits.rivalLead : ClusterLimits.rivalMemory) < now }
     for place in all.indices where all[place].ledUntil < now { all[place].isLed = false }
+    for place in all.indices where all[place].heard + ClusterLimits.rivalLead < now { all[place].isSilent = true }
   }
 
   /// The rival that a cluster, never written, should dissolve into: one that was written, or else one of a lower id
@@ -112,10 +115,8 @@ package struct Rivals: Sendable {
   }
 
   /// Whether a senior rival was heard lately. One without a leader counts, since it may need new nodes to elect one.
-  package func hasSenior(to topology: Topology, _ now: UInt64) -> Bool {
-    all.contains {
-      $0.outranks(topology) == true && ($0.isLed || $0.isWritten && now <= $0.heard + ClusterLimits.rivalLead)
-    }
+  package func hasSenior(to topology: Topology) -> Bool {
+    all.contains { $0.outranks(topology) == true && ($0.isLed || $0.isWritten && !$0.isSilent) }
   }
 
   /// A rival that has a leader and is senior to this cluster, so that clients should use it instead.
