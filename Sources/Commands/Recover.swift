@@ -41,7 +41,7 @@ struct Recover: ClientCommand {
       guard !lost.isEmpty else { return print("The cluster is not waiting for lost nodes.") }
       let ids = table.silent.filter { lost.contains($0.name) || lost.contains($0.id) }.map(\.id)
       try giveUpLostNodes(table, via: node)
-      _ = try poll(node) { report in !report.members.contains { ids.contains($0.id) } }
+      _ = try poll(node, without: ids) { report in !report.members.contains { ids.contains($0.id) } }
       return print("The cluster continues without \(lost.joined(separator: ", ")).")
     }
     if let awaited: String = try giveUpLostNodes(table, via: node).awaitedData {
@@ -79,7 +79,7 @@ struct Recover: ClientCommand {
     try confirm(names)
     try notify(table, of: chosen, via: node)
     let ids = chosen.map(\.id)
-    return try poll(node) { report in
+    return try poll(node, without: ids) { report in
       !report.isStalled && report.ownerless == 0
         && !report.members.contains { ids.contains($0.id) && $0.partitions > 0 }
     }
@@ -147,14 +147,19 @@ struct Recover: ClientCommand {
     print("Notified \(count) node\(count == 1 ? "" : "s").")
   }
 
-  /// Returns the node's first report that satisfies the condition.
-  private func poll(_ node: NodeAddress, until isDone: (ClusterReport) -> Bool) throws -> ClusterReport {
+  /// Returns the node's first report that satisfies the condition. Fails if one of the `lost` members serves again.
+  private func poll(_ node: NodeAddress, without lost: [String] = [], until isDone: (ClusterReport) -> Bool) throws
+    -> ClusterReport
+  {
     var failures: Int = 0
     var last: ClusterReport?
     for _ in 0..<(4 * Recover.patience) {
       usleep(250_000)
       let report: ClusterReport? = try? ClusterReport(asking: node.description)
       if let report, isDone(report) { return report }
+      if let returned: String = report?.servingMember(among: lost) {
+        throw ClientFailure(description: "\(returned) responds again, and remains a member. Check kvd ls.")
+      }
       (failures, last) = (report == nil ? failures + 1 : 0, report ?? last)
       if failures == 20 { throw ClientFailure(description: "\(node) has stopped responding: see its log.") }
     }
@@ -166,6 +171,11 @@ extension ClusterReport {
   /// Whether the node has a cluster that has loaded its data and accepts writes.
   fileprivate var isServing: Bool {
     awaitedData == nil && !isStalled && !failedChecks.contains { $0.hasPrefix("data ") }
+  }
+
+  /// The name of one of these members that takes part in a cluster that accepts writes.
+  fileprivate func servingMember(among ids: [String]) -> String? {
+    isStalled ? nil : members.first { ids.contains($0.id) && $0.state == "active" && $0.failedAttempts == 0 }?.name
   }
 
   /// Why the node does not serve, as far as it knows.
