@@ -22,7 +22,7 @@ extension ControlPlane {
     }
     guard !isExcluded(beacon.source) else { return refuse(excluded: beacon, address, now) }
     if case .join(let join) = beacon.body { return receive(join, beacon.source, address, now) }
-    let isDistrusted: Bool = distrusts(beacon, isMember: isMember(beacon.source))
+    let isDistrusted: Bool = distrusts(beacon, isMember: isMember(beacon.source), now)
     if case .evicted(let eviction) = beacon.body { return isDistrusted ? () : receive(eviction, now) }
     guard admit(beacon, address, now), !isDistrusted else { return }
     noteAddress(of: beacon.source, address, now)
@@ -162,8 +162,10 @@ extension ControlPlane {
   }
 
   private func receive(_ hello: Hello, _ beacon: Beacon, _ address: PeerAddress, _ now: UInt64) {
-    if beacon.cluster == cluster, hello.isMember, let other: ClusterID = branch(of: hello) {
-      return noteRival(other, hello, beacon, address, now)
+    if let isSenior: Bool = isSeniorBranch(hello, beacon, now) {
+      if hello.leader == .none { correct(hello, beacon.source, address) }
+      let seniority: Seniority = parts.topology.seniority(ofBranch: isSenior)
+      return noteRival(cluster.branch(isSenior: isSenior), seniority, hello, beacon, address, now)
     }
     if beacon.cluster == cluster, !successors.isEmpty, !isExcluded(beacon.source) { successors.forget(beacon.source) }
     witness(hello, beacon, address, now)
@@ -186,15 +188,16 @@ extension ControlPlane {
       return correct(hello, beacon.source, address)
     }
     guard beacon.cluster != .none, !evictsPredecessor(hello, beacon, address, now) else { return }
-    noteRival(beacon.cluster, hello, beacon, address, now)
+    noteRival(beacon.cluster, Seniority(beacon.cluster, hello, time: clock.time(now)), hello, beacon, address, now)
   }
 
-  private func noteRival(_ rival: ClusterID, _ hello: Hello, _ beacon: Beacon, _ address: PeerAddress, _ now: UInt64) {
+  private func noteRival(
+    _ rival: ClusterID, _ seniority: Seniority, _ hello: Hello, _ beacon: Beacon, _ address: PeerAddress, _ now: UInt64
+  ) {
     let isLed = hello.leader != .none
     if rivals.note(
       rival, isWritten: hello.isWritten, isLed: isLed, size: max(1, Int(hello.size)),
-      hasOnlyRestoredData: hello.notes.hasOnlyRestoredData,
-      seniority: Seniority(rival, hello, time: clock.time(now)), address, now)
+      hasOnlyRestoredData: hello.notes.hasOnlyRestoredData, seniority: seniority, address, now)
     {
       parts.news.effects.append(.event(.rival(rival, address)))
     }

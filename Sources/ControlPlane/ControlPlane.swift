@@ -76,6 +76,7 @@ package final class ControlPlane {
   /// Which members are dead for good, and which members were heard that this node's log doesn't have.
   var successors: Successors
   var strangers: Strangers
+  var branches: Branches = Branches()
   /// When this node held a lease last, or else started. Of what the cluster did since, it may know nothing.
   var leaseHeld: UInt64
   /// Partitions that went on with less than a majority of their copies, since the others were gone for good.
@@ -196,6 +197,7 @@ package final class ControlPlane {
       QueueLevel("rivals", rivals.all.count, ClusterLimits.rivals),
       QueueLevel("newcomers", planner.newcomers.count, ClusterLimits.newcomers),
       QueueLevel("successors", successors.count, Topology.maximumMembers),
+      QueueLevel("branches", branches.count, Topology.maximumMembers),
       QueueLevel("announcedLevels", announcedLevels.count, ClusterLimits.announcedLevels),
     ]
     queues += discovery.queues

@@ -88,6 +88,8 @@ package struct SimulationOptions: Sendable {
   package var eviction: Eviction = .none
   /// Whether the run stops and starts a cluster with data directories, instead of drawing faults.
   package var restartsCluster = false
+  /// Whether that run is `World.runMistakenRecovery` instead.
+  package var splitsCluster: Bool = false
   /// Their nodes have journals. Without them they save snapshots only, as with members of 0.3.0.
   package var hasJournals = false
   /// The sizes at which stores split their tables, indexes and segments.

@@ -70,6 +70,8 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case toleratesLossyLinks
   /// Only links that are slow at the moment count, so that two slow members of three are taken out in turn.
   case forgetsSlowLinks
+  /// A node recognizes another branch of its cluster only while both sides have a leader.
+  case forgetsBranches
   /// A fence waits for a holder that is down, even if that one has promised a log that others have too.
   case waitsForCoveredHolders
   /// An owner keeps a partition although only other members reach a majority of its copies.

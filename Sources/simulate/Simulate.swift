@@ -33,6 +33,7 @@ import Topology
       --partial [KIND] a link, a core or a node fails partly, and failover is timed
       --restarts       clusters with snapshots stop, crash and restart, under disk faults
       --power          the same with journals: torn writes, flipped bits and failed syncs
+      --split          kvd recover on a minority that is only cut off
       --shards MODE    a focused mode with cores that have no partitions
       --all-modes      each seed in another focused mode
     """

@@ -172,6 +172,45 @@ struct SurvivorTests {
     #expect(street.areOne(others) && street.nodes[others[0]].rivals.all.count == 1)
   }
 
+  @Test("such a majority survives a crash, and remains the senior cluster", arguments: [true, false])
+  func crashBesideBranch(ofLeader: Bool) throws {
+    var street = try Street.written(3)
+    let (alone, others) = try split(&street, isolatesLeader: false)
+    street.cut = []
+    street.run(milliseconds: 10_000)
+    let victim = try #require(others.first { (street.nodes[$0].leader == Street.id($0)) == ofLeader })
+    let survivor = try #require(others.first { $0 != victim })
+    street.dead = [victim]
+    street.run(milliseconds: 15_000)
+    try #require(street.nodes[survivor].restart == nil)
+    let replacement = street.start(at: victim)
+    try street.run { $0.areOne([survivor, replacement]) && $0.nodes[replacement].leader != Street.id(alone) }
+    street.run(milliseconds: 15_000)
+    #expect(street.nodes[alone].topology!.memberCount == 1 && street.nodes[alone].restart == nil)
+    #expect(ClusterView(street.nodes[alone]).preferredRival != nil)
+    #expect(ClusterView(street.nodes[survivor]).preferredRival == nil)
+  }
+
+  @Test("such a majority survives an election as the network heals", arguments: [0, 300, 3000], [true, false])
+  func electionBesideBranch(milliseconds: Int, leaderCrashes: Bool) throws {
+    var street = try Street.written(5)
+    let order = street.nodes.indices.sorted { street.nodes[$1].leader == Street.id($1) && $0 != $1 }
+    let (minority, majority) = (Array(order.prefix(2)), Array(order.suffix(3)))
+    for one in minority { for other in majority { street.cut(one, other) } }
+    street.run(milliseconds: 5000)
+    for one in minority { for other in majority { street.nodes[one].giveUp(Street.id(other), now: street.now) } }
+    try street.run { $0.areOne(minority) }
+    street.run(milliseconds: milliseconds)
+    if leaderCrashes {
+      street.dead = [majority[2]]
+      try street.run { $0.nodes[majority[0]].leader != Street.id(majority[2]) }
+    }
+    street.cut = []
+    street.run(milliseconds: 15_000)
+    #expect(street.nodes.allSatisfy { $0.restart == nil } && street.areOne(Array(majority.prefix(2))))
+    #expect(ClusterView(street.nodes[minority[0]]).preferredRival != nil)
+  }
+
   @Test("a member that the survivors did without restarts instead of following them", arguments: [0, 300, 1000, 3000])
   func returnsAfterElection(milliseconds: Int) throws {
     var street = try Street.written(3)

@@ -1,6 +1,10 @@
 """Most of a cluster ends at once: what is left goes on when nothing can come back, or when the operator says so."""
 
-from node import until
+import subprocess
+
+import pytest
+
+from node import BINARY, until
 
 HOSTS = 3
 
@@ -104,3 +108,37 @@ def test_the_survivor_of_two_reports_that_the_leader_may_have_gone_on_alone(clus
     assert recover(survivor, "--yes").returncode == 0
     assert survivor.call("GET", "/kept?read=linearizable").body == b"v"
     assert partition in [item["partition"] for item in survivor.call("GET", "/v1/lost").json()["incomplete"]]
+
+
+def cut_off(cluster, node):
+    cluster.network.isolate(node.host)
+    until(lambda: "waiting for" in node.call("GET", "/readyz?verbose").body.decode(), "the node has no majority")
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(180)
+def test_a_majority_that_was_given_up_by_mistake_survives_a_crash(cluster):
+    (alone, victim, survivor), _ = written(cluster)
+    cut_off(cluster, alone)
+    assert recover(alone, "--yes").returncode == 0
+    cluster.network.heal()
+    until(lambda: "should use this one" in survivor.call("GET", "/health").body.decode(), "the sides hear each other")
+    until(lambda: survivor.call("PUT", "/later", "v").status in (200, 201), "a write")
+    cluster.kill(victim)
+    replacement, = cluster.start([victim.host], "--expect", "3", is_ready=False)
+    cluster.until_one([survivor, replacement], seconds=60)
+    assert replacement.call("GET", "/later?read=linearizable").body == b"v"
+    until(lambda: "should use that one" in alone.call("GET", "/health").body.decode(), "the majority is still senior")
+
+
+@pytest.mark.extended
+def test_recover_ends_if_the_lost_nodes_return_before_the_election(cluster):
+    (alone, *others), _ = written(cluster)
+    cut_off(cluster, alone)
+    # No election can begin while n3 still counts as alive.
+    command = alone.host.popen(["stdbuf", "-oL", BINARY, "recover", "--yes", "--lost", "n2", alone.url],
+                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    assert any(line.startswith("Notified") for line in command.stdout)
+    cluster.network.heal()
+    assert "n2 responds again" in command.communicate(timeout=30)[0] and command.returncode == 1
+    cluster.until_one([alone, *others])

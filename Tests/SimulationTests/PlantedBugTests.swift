@@ -252,7 +252,7 @@
       let caught =
         Self.plants.flatMap(\.catchers) + (Self.rules + Self.promises).flatMap(\.catchers)
         + LibraryTests.plants.flatMap(\.catchers) + ZoneOutageTests.catchers
-        + PartialFaultTests.bugs.map(\.catcher) + [RestartTests.catcher]
+        + PartialFaultTests.bugs.map(\.catcher) + [RestartTests.catcher, MistakenRecoveryTests.catcher]
       let planted: [Violation.Invariant] =
         MixedModeTests.catchers + PipelineOrderTests.catchers + MixedModeTests.otherCatchers
       #expect(Set(Violation.Invariant.allCases).subtracting(caught).subtracting(planted) == [])

@@ -41,6 +41,9 @@ extension ControlPlane {
     return successors.prove(member.id) || member.state == .down && isReplaced(member, topology)
   }
 
+  /// Whether a member can never vote on this node's side again.
+  private func isGone(_ member: Member) -> Bool { isDead(member, parts.topology) || isOnOtherBranch(member.id) }
+
   private func isHeard(_ node: NodeID) -> Bool {
     parts.hasMembership && parts.membership.health(node)?.state == .healthy
   }
@@ -80,7 +83,7 @@ extension ControlPlane {
   private func exclusions(beside survivors: [NodeID]) -> [TopologyCommand] {
     guard parts.topology.permits(.exclusions) else { return [] }
     let dead: [NodeID] = (parts.topology.members.compactMap(\.self) + pendingMembers)
-      .filter { !survivors.contains($0.id) && isDead($0, parts.topology) }.map(\.id)
+      .filter { !survivors.contains($0.id) && isGone($0) }.map(\.id)
     let limit: Int = TopologyCommand.maximumExclusions
     return stride(from: 0, to: dead.count, by: limit).map { .exclude(Array(dead[$0...].prefix(limit))) }
   }
@@ -124,8 +127,7 @@ extension ControlPlane {
     }
     // A member that this node doesn't know knows more: it has to lead, or the one that let it in.
     if strangers.mayKnowMore(than: parts.raft.applied, members: members, now) { return [] }
-    let dead = members.filter { $0.id != id && (isDead($0, parts.topology) || successors.isBlank($0.id, now)) }
-      .map(\.id)
+    let dead = members.filter { $0.id != id && (isGone($0) || successors.isBlank($0.id, now)) }.map(\.id)
     let voters = parts.raft.voters
     guard !voters.isEmpty, 2 * voters.count(where: { !dead.contains($0) }) <= voters.count else { return [] }
     return members.map(\.id).filter { !dead.contains($0) }

@@ -336,7 +336,8 @@ extension Core {
     guard hello.sender != .none, hello.sender != shard.cluster.node else { return refuse(connection, .role) }
     let isNode = hello.role == .peer
     if isNode, peer.pointee.isOnHTTPPort { return refuse(connection, .role) }
-    guard hello.cluster == shard.cluster.id || (hello.cluster == .none && !isNode) else {
+    let isExcluded: Bool = isNode && shard.excludedMembers.contains(hello.sender)
+    guard !isExcluded, hello.cluster == shard.cluster.id || (hello.cluster == .none && !isNode) else {
       return refuse(connection, .cluster)
     }
     guard hello.receiver == shard.cluster.node || (hello.receiver == .none && !isNode) else {

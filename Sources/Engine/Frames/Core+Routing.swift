@@ -94,11 +94,18 @@ extension Core {
     drainReplicator()
   }
 
-  /// Makes the links fit the members.
+  /// Makes the links fit the members, and ends all connections with those that are excluded.
   private mutating func linkMembers(_ topology: Topology, _ me: NodeID) {
+    let excluded: Set<NodeID> = shard.excludedMembers
+    if !excluded.isEmpty {
+      forEachConnection { core, connection in
+        guard let node: NodeID = connection.pointee.peer?.pointee.node, excluded.contains(node) else { return }
+        core.refuse(connection, .cluster)
+      }
+    }
     var linkOfSlot = [Int](repeating: -1, count: topology.members.count)
     for (slot, member) in topology.members.enumerated() {
-      guard let member, member.id != me else { continue }
+      guard let member, member.id != me, !excluded.contains(member.id) else { continue }
       let known = links.all.firstIndex { $0.pointee.isWanted && $0.pointee.node == member.id }
       linkOfSlot[slot] = known ?? links.add(to: member, now: monotonicMilliseconds)
       links.readdress(linkOfSlot[slot], member.peer, now: monotonicMilliseconds)

@@ -123,6 +123,9 @@ extension Shard {
     limits.linkMinimumRate > 0 && cluster.permits(.faultReports) && !has(.toleratesSlowLinks)
   }
 
+  /// The members with which this node must have no connection. They may have epochs and records of another branch.
+  var excludedMembers: Set<NodeID> { has(.linksExcludedMembers) ? [] : cluster.view?.topology?.excluded ?? [] }
+
   /// Whether a bug of the links is planted.
   @inline(__always) func has(_ bug: LinkBug) -> Bool {
     #if DEBUG
@@ -131,6 +134,7 @@ extension Shard {
       case .ignoresSlowProgress: return configuration.mutation == .ignoresSlowProgress
       case .sendsValuesWhole: return configuration.mutation == .sendsValuesWhole
       case .toleratesSlowLinks: return configuration.mutation == .toleratesSlowLinks
+      case .linksExcludedMembers: return configuration.mutation == .linksExcludedMembers
       }
     #else
       return false
@@ -138,7 +142,7 @@ extension Shard {
   }
 
   /// The cases of `ReplicationMutation` that concern links. That type exists in debug builds only.
-  enum LinkBug { case skipsLinkProbe, ignoresSlowProgress, sendsValuesWhole, toleratesSlowLinks }
+  enum LinkBug { case skipsLinkProbe, ignoresSlowProgress, sendsValuesWhole, toleratesSlowLinks, linksExcludedMembers }
 }
 
 extension Connections {

@@ -68,6 +68,8 @@
     case sendsValuesWhole
     /// A link works as long as it carries any data, however far it is behind.
     case toleratesSlowLinks
+    /// Survivors keep their connections with the members that they have excluded.
+    case linksExcludedMembers
     /// A group hands out messages that a worker still holds.
     case deliversHeldMessages
     /// A group treats a message as finished once it is taken.

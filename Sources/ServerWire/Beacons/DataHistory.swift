@@ -42,6 +42,18 @@ package struct DataHistory: Equatable, Sendable {
     return run.generation == rank.generation && run.mayHave(id: id) && rank.time <= run.end
   }
 
+  /// Whether this history left the last run that it shares with another one earlier than that did. Nil if they share no
+  /// run, or both have all of it.
+  package func forkedFirst(from other: DataHistory) -> Bool? {
+    for run in runs {
+      guard let shared: Run = other.runs.first(where: { $0.generation == run.generation && $0.id == run.id }) else {
+        continue
+      }
+      return run.end == shared.end ? nil : run.end < shared.end
+    }
+    return nil
+  }
+
   /// The history of an earlier run, as far as it is known. It has at least that run.
   package func ancestry(of generation: UInt32) -> DataHistory {
     let known = runs.drop { $0.generation != generation }

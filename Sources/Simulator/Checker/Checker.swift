@@ -37,11 +37,11 @@ struct Checker {
     traffic = [Traffic](repeating: Traffic(), count: count)
   }
 
-  /// An operator has declared live nodes dead, so there are two clusters. Only the promises about files still hold.
+  /// An operator has declared live nodes dead, so there are two clusters. Only the promises for that case hold.
   var allowsSplit = false
 
   mutating func violate(_ invariant: Violation.Invariant, _ detail: String, _ now: UInt64) {
-    guard !allowsSplit || invariant == .keepsSavedData else { return }
+    guard !allowsSplit || [.keepsSavedData, .survivesSplit].contains(invariant) else { return }
     if violation == nil { violation = Violation(invariant: invariant, detail: detail, time: now) }
   }
 

@@ -36,6 +36,7 @@ package struct Violation: Equatable, Sendable, CustomStringConvertible {
     case joinsFailNothing = "no request to a ready node fails because another node joins"
     case truthfulProbes = "probes tell whether a node can serve"
     case stops = "nodes that are told to stop do so, and leave the data with one that stays"
+    case survivesSplit = "a majority that an operator gave up by mistake keeps its writes, and keeps serving"
     case keepsSavedData = "a cluster with data directories stops, starts and keeps what it has saved"
     case keepsConfirmedWrites = "one crash loses no confirmed write"
     case keepsSyncedWrites = "synced writes survive while the disks do"

@@ -58,6 +58,7 @@ extension World {
       (hosts[number].incarnation, hosts[number].disk, hosts[number].expect) = (1, SimulatedDisk(), members.count)
     }
     defer { if isRunning { report.convergence = 0 } }
+    guard !options.splitsCluster else { return runMistakenRecovery() }
     guard options.node.snapshotInterval != nil else { return runPowerFailures() }
     if options.hasJournals {
       runRollback()

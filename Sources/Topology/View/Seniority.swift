@@ -11,7 +11,7 @@ package struct Seniority: Equatable, Sendable {
   private let origin: UInt32
   /// When the data originated and when the cluster was founded, in milliseconds of the observer's time.
   private let originTime: Int64
-  private let foundingTime: Int64
+  private var foundingTime: Int64
   private let cluster: ClusterID
   /// False if the founder's clock was not set. The generation is then random and proves no age.
   private let isDated: Bool
@@ -40,6 +40,12 @@ package struct Seniority: Equatable, Sendable {
       origin: hello.notes.origin, skew: Int64(bitPattern: (hello.notes.time ?? time) &- time))
   }
 
+  fileprivate func shifted(by milliseconds: Int64) -> Seniority {
+    var other: Seniority = self
+    other.foundingTime &+= milliseconds
+    return other
+  }
+
   /// Whether this cluster is the senior one. Those without clients' writes are ordered as `Rivals` dissolves them.
   package func outranks(_ other: Seniority) -> Bool {
     guard contents == other.contents else { return contents < other.contents }
@@ -61,4 +67,7 @@ extension Topology {
   var seniority: Seniority {
     Seniority(cluster, isWritten: isWritten, hasOnlyRestoredData: hasOnlyRestoredData, origin: origin)
   }
+
+  /// The seniority of another branch of this cluster.
+  package func seniority(ofBranch isSenior: Bool) -> Seniority { seniority.shifted(by: isSenior ? -1 : 1) }
 }
