@@ -18,6 +18,8 @@ final class EndpointState {
   var removedMembers = RemovedMembers()
   /// Used on core 0 only.
   private var warningLog = NodeWarningLog()
+
+  deinit { for map in watches.maps.values { map.abandon() } }
 }
 
 extension EndpointState: EndpointService {

@@ -71,6 +71,8 @@ import Testing
     client.send(bytes)
     node.settle()
     #expect(client.isOpen && !suspend(client, node))
+    client.close()
+    node.settle()
   }
 
   @Test("an idle connection times out on its new core")

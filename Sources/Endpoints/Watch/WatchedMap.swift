@@ -33,6 +33,12 @@ final class WatchedMap {
     count(length: channel.topic.prefix.count, by: -1)
   }
 
+  /// Breaks the reference cycles between subscriptions, channels and members, because the core is being destroyed.
+  func abandon() {
+    for channel in channels.values.joined() { (channel.subscription, channel.members) = (nil, Roster()) }
+    subscriptions = []
+  }
+
   private func count(length: Int, by change: Int) {
     let index: Int = lengths.firstIndex { $0.length >= length } ?? lengths.count
     if index == lengths.count || lengths[index].length != length { lengths.insert((length, 0), at: index) }
