@@ -12,8 +12,8 @@ func released(_ flag: String) -> [SwiftSetting] {
   isChecked ? [] : [.unsafeFlags([flag], .when(configuration: .release))]
 }
 
-/// The strictest language mode, with warnings as errors. The modules that simulated clusters run use this alone, so the
-/// checked build optimizes them, which runs ten times as fast.
+/// The strictest language mode, with warnings as errors. The modules in which simulated clusters spend their time use
+/// this alone, so the checked build optimizes them, which runs ten times as fast.
 let tested: [SwiftSetting] =
   [.swiftLanguageMode(.v6), .treatAllWarnings(as: .error)]
   + checked("-DDEBUG", "-enable-testing", "-assert-config", "Debug")
@@ -83,7 +83,7 @@ let rest: [Target] = [
   .target(name: "ControlPlane", dependencies: foundation, swiftSettings: tested + cold),
   .target(name: "Journal", dependencies: foundation, swiftSettings: inlined),
   .target(name: "Engine", dependencies: foundation + ["Journal"], swiftSettings: tested),
-  .target(name: "Endpoints", dependencies: foundation + ["Engine"], swiftSettings: tested),
+  .target(name: "Endpoints", dependencies: foundation + ["Engine"], swiftSettings: settings),
   .target(
     name: "Node", dependencies: foundation + ["ControlPlane", "Journal", "KVClientCore"], swiftSettings: tested + cold),
   .target(name: "CoreStub", dependencies: foundation, swiftSettings: tested),
