@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-import timing
+import suite
 from cluster import Cluster
 from data_directories import Site, kill
 from namespaces import Network, require_network
@@ -26,7 +26,7 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
-    timing.is_enforced = config.getoption("suite") != "quick"
+    suite.is_full = config.getoption("suite") != "quick"
 
 
 def is_extended(item):

@@ -14,6 +14,8 @@ from schemathesis import checks
 from schemathesis.specs.openapi.checks import (
     content_type_conformance, negative_data_rejection, positive_data_acceptance)
 
+import suite
+
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs/openapi.yaml"
 SPECIFICATION = yaml.safe_load(DOCUMENT.read_text())
 # The document leaves this schema out for the sake of a client generator.
@@ -175,7 +177,7 @@ def beyond_grammar(case, response):
 # Whoever watches a map is answered for ever.
 @SCHEMA.exclude(path="/v1/watch").parametrize()
 @settings(
-    max_examples=40, deadline=None, derandomize=True, database=None,
+    max_examples=40 if suite.is_full else 15, deadline=None, derandomize=True, database=None,
     phases=[Phase.explicit, Phase.generate, Phase.shrink],
     suppress_health_check=list(HealthCheck))
 def test_answers_are_as_documented(case, shared_node, session):

@@ -16,7 +16,7 @@ import Testing
 
   #if DEBUG
     @Test("a branch that is forgotten with the leader is found")
-    func forgottenBranch() {
+    func plantedForgetting() {
       expectCaught("forgetsBranches", by: [Self.catcher], seeds: 1..<60) { seed in
         var options = SimulationOptions.mistakenRecovery(seed)
         options.settings.mutation = .forgetsBranches
@@ -25,7 +25,7 @@ import Testing
     }
 
     @Test("replication between the branches is found")
-    func linkedBranches() {
+    func plantedLinks() {
       expectCaught("linksExcludedMembers", by: [Self.catcher], seeds: 1..<60) { seed in
         var options = SimulationOptions.mistakenRecovery(seed)
         options.replicationMutation = .linksExcludedMembers

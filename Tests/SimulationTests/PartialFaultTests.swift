@@ -47,7 +47,7 @@ import Testing
     ]
 
     @Test("reverting a fix breaks a promise", arguments: bugs)
-    func reverted(bug: Bug) {
+    func planted(bug: Bug) {
       expectCaught(bug.testDescription, by: [bug.catcher], seeds: 1..<60) { seed in
         var options = SimulationOptions.partialFaults(seed, kind: bug.kind)
         options.replicationMutation = bug.data

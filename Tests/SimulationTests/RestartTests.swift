@@ -44,7 +44,7 @@ import Testing
     }
 
     @Test("a cold start that waits for a holder without TCP, although another has its log, is found")
-    func coveredHolder() {
+    func plantedWait() {
       expectCaught("waitsForCoveredHolders", by: [Self.catcher], seeds: 1..<200) { seed in
         var options = SimulationOptions.powerFailures(seed)
         options.settings.mutation = .waitsForCoveredHolders

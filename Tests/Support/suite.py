@@ -1,0 +1,4 @@
+"""Which suite is running."""
+
+# Cleared by `--suite quick`, which `make test` passes.
+is_full = True
