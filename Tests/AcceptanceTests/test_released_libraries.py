@@ -32,6 +32,8 @@ CHANGES = [
     ("Clients/node/test/keys.js",
      'assert.throws(() => new kvd.Client({ nodes: "http://localhost:3000" }), /HOST:PORT/);', ""),
     ("Tests/ClientChecks/Checks.swift", '"http://n1:3000", ', ""),
+    # An infinite time to live is valid.
+    ("Clients/node/test/keys.js", ' [map.set("k", 1, { ttl: Infinity }), /ttl/],', ""),
     # Settings without a mode keep that of an atomic map or a cache.
     ("Tests/ClientChecks/SettingsChecks.swift", "KVMapSettings(ttl:", "KVMapSettings(mode: .replicated, ttl:"),
     ("Tests/ClientChecks/SettingsChecks.swift", "synced = KVMapSettings()",
