@@ -90,6 +90,8 @@ package struct World {
   var restarts = RestartRecord()
   /// Nil in the focused modes.
   let mixed: MixedRun?
+  /// By the generation of their connection. Their completions hold `mixed`, which therefore must not own them.
+  var sessions: [Int: Session] = [:]
   /// The version of each cluster's topology from which on it is promised never to depend on a single node.
   var replicatedSince: [ClusterID: UInt64] = [:]
   /// Datagrams of the past that may come again.

@@ -23,8 +23,6 @@ final class MixedRun {
   var completeSince: UInt64 = 0
   /// How often the operator has considered an intervention since `unhinderedSince`.
   var interventions: UInt64 = 0
-  /// By the generation of their connection.
-  var sessions: [Int: Session] = [:]
   let queues: QueueAudit = QueueAudit()
   let retries: RetryAudit = RetryAudit()
   /// A wrong order of pipelined requests. It is reported last, so that it does not hide a loss.
@@ -191,7 +189,7 @@ extension World {
     if isDisturbed || lacksMachine || run.drained != nil || before != [run.steps.count, run.faults] {
       (run.unhinderedSince, run.interventions) = (now, 0)
     }
-    expireSessions(run)
+    expireSessions()
     if run.audit.hasBegun {
       let holders: [Int] = run.deployment.running.filter {
         run.deployment.processes[$0]!.isEstablished && run.deployment.processes[$0]!.signalledAt == nil

@@ -92,7 +92,7 @@ extension World {
     end.isOpen = true
     (session.deadline, session.incarnation) = (now + 8 * World.second, hosts[host].incarnation)
     session.pipe = open(from: end, to: host)
-    mixed!.sessions[pipeGeneration] = session
+    sessions[pipeGeneration] = session
   }
 
   /// Sends one request, and runs the simulation until it has a response or has failed.
@@ -105,7 +105,7 @@ extension World {
 
   mutating func arriveAtSession(_ pipe: Pipe, _ direction: Int) {
     let segment: Pipe.Segment = pipe.directions[direction].removeFirst()
-    guard let session: Session = mixed!.sessions[pipe.generation] else { return }
+    guard let session: Session = sessions[pipe.generation] else { return }
     do { try segment.bytes.withUnsafeBufferPointer { if !$0.isEmpty { try session.receive($0) } } } catch {
       checker.violate(.answersMakeSense, "a malformed response: \(error)", now)
     }
@@ -120,12 +120,12 @@ extension World {
     for part in [output[..<cut], output[cut...]] where !part.isEmpty { push(session.pipe, 0, .bytes, Array(part)) }
   }
 
-  mutating func expireSessions(_ run: MixedRun) {
-    for generation in run.sessions.filter({ $0.value.deadline <= now }).keys.sorted() { closeSession(generation) }
+  mutating func expireSessions() {
+    for generation in sessions.filter({ $0.value.deadline <= now }).keys.sorted() { closeSession(generation) }
   }
 
   private mutating func closeSession(_ generation: Int) {
-    let session: Session = mixed!.sessions.removeValue(forKey: generation)!
+    let session: Session = sessions.removeValue(forKey: generation)!
     pipes[session.pipe]!.ends[0].isOpen = false
     push(session.pipe, 0, .reset, [])
     retire(session.pipe)
