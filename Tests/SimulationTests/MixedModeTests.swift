@@ -45,6 +45,14 @@ import struct Engine.Core
     #expect(mutation != nil || run.retries.confirmed.count > 10 && run.retries.lateDuplicates > 5)
   }
 
+  @Test("a late duplicate of a deletion that is applied again is caught", arguments: [false, true])
+  func lateDeletion(isPlanted: Bool) {
+    var (world, run): (World, MixedRun) = cluster([.deletions], isPlanted ? .ignoresSessionFloors : nil)
+    world.advance(10_000)
+    #expect(world.checker.violation?.invariant == (isPlanted ? .ignoresLateDeletions : nil))
+    #expect(isPlanted || run.deletions.round > 3 && run.deletions.duplicates > 5)
+  }
+
   @Test("a listing that lacks a confirmed key is caught")
   func incompleteListing() {
     var (world, run): (World, MixedRun) = cluster()

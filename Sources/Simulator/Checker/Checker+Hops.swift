@@ -49,6 +49,10 @@ extension Checker {
     if operation.operation == .appendMessage { return String(decoding: operation.record.value, as: UTF8.self) }
     if operation.range != nil, operation.operation == .put || operation.operation == .takeMessages { return nil }
     let attempt = operation.idempotencyKey
+    // A `RetryFence` is the node's own operation, on a key that is named after its session.
+    if operation.operation == .delete, operation.record.key.count == 16, attempt.starts(with: operation.record.key) {
+      return nil
+    }
     if !attempt.isEmpty { return String(decoding: attempt, as: UTF8.self) }
     switch operation.operation {
     case .put: return String(decoding: operation.record.value.prefix { $0 != UInt8(ascii: "~") }, as: UTF8.self)

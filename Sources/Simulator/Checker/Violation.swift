@@ -51,6 +51,7 @@ package struct Violation: Equatable, Sendable, CustomStringConvertible {
     case oneWorkerAtATime = "a message is held by one worker of a group at a time"
     case mutualExclusion = "a lock has one holder at a time"
     case appliesOnce = "a write with a session key is applied once, whenever its duplicates arrive"
+    case ignoresLateDeletions = "a duplicate of a finished deletion spares the keys that were written since"
     case httpOrder = "pipelined HTTP requests on a key take effect in order"
     case binaryOrder = "a binary write overtakes no earlier operation on its key"
     case binaryReadsFollowWrites = "a binary read overtakes no earlier write of its key"

@@ -84,6 +84,7 @@ extension World {
     }
     if options.has(.queues), run.deployment.processes[host]!.hasOrigin == true { useQueues(at: host, run) }
     if options.has(.retries), run.deployment.processes[host]!.hasOrigin == true { useRetries(at: host, run) }
+    if options.has(.deletions), run.deployment.processes[host]!.hasOrigin == true { useDeletions(at: host, run) }
     guard chance.permille(300) else { return }
     if options.has(.eviction), !isRival { openSession(host, [filler(through: host, run)]) { _, _ in } }
     run.audit.serial += 1

@@ -10,7 +10,7 @@ package enum Feature: String, CaseIterable, Sendable {
   case shards, zones, disks, joinList, otherCopies, clusterKey, leaveDelay, subnet
   // Workload.
   case library, batches, atomicBatches, eviction, bulk, watchers, pipelining, caches, expiry, logs, longValues
-  case listings, queues, retries
+  case listings, queues, retries, deletions
   // Operator actions.
   case rollingRestart, scaleOut, scaleIn, drain, replacement, fullRestart
   // Faults that last for a while.
@@ -23,7 +23,7 @@ package enum Feature: String, CaseIterable, Sendable {
   // Only with `disks`.
   case powerFailures, lateStarts, slowDisks, replacedDisks
 
-  fileprivate static let drawnLast: [Feature] = [.listings, .queues, .retries]
+  fileprivate static let drawnLast: [Feature] = [.listings, .queues, .retries, .deletions]
   static let ofDisks: [Feature] = [.powerFailures, .lateStarts, .slowDisks, .replacedDisks]
 
   /// The share of seeds that have it, in thousandths.
@@ -35,6 +35,7 @@ package enum Feature: String, CaseIterable, Sendable {
       200
     case .library, .atomicBatches, .pipelining, .caches, .expiry, .logs, .packetFaults, .badLinks, .firewall: 300
     case .queues, .retries: 350
+    case .deletions: 200
     case .crashes: 800
     default: 500
     }

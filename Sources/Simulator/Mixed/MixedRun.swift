@@ -25,6 +25,7 @@ final class MixedRun {
   var interventions: UInt64 = 0
   let queues: QueueAudit = QueueAudit()
   let retries: RetryAudit = RetryAudit()
+  let deletions: DeletionAudit = DeletionAudit()
   /// A wrong order of pipelined requests. It is reported last, so that it does not hide a loss.
   var orderViolation: Violation?
 
