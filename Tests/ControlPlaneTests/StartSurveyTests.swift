@@ -74,6 +74,27 @@ import Wire
     #expect(obstacles == [nil, .otherCluster(.none)])
   }
 
+  @Test(
+    "a node that gives up its data joins only when the other seekers have heard of that",
+    arguments: [(false, false, true), (true, false, false), (false, true, false)])
+  func decisionSpreads(hasHeard: Bool, seesDivergence: Bool, waits: Bool) {
+    var notes = HelloNotes()
+    notes.history = history([20, 0])
+    let hello = Hello(
+      nameHash: 1, isMember: true, isWritten: true, expect: 0, size: 3, index: LogIndex(1), leader: .none,
+      leaderAddress: .none, seen: [], notes: notes)
+    var (saved, survey) = (state(0, rank, known: rank, keepers: [0, 1]), StartSurvey())
+    (saved.history, saved.journal) = (history([7, 0]), Inventory.Journal())
+    survey.update(saved, now: 0)
+    let cluster = ClusterID(high: 1, low: 1)
+    #expect(survey.obstacle(toJoining: cluster, hello, from: .none, 1) == .otherCluster(.none))
+    var offer = survey.offer(1)!
+    (offer.directory, offer.isForced, offer.seesDivergence) = (2, hasHeard, seesDivergence)
+    survey.force()
+    survey.note(offer, from: NodeID(high: 2, low: 2), .none, 1)
+    #expect(survey.obstacle(toJoining: cluster, hello, from: .none, 2) == (waits ? .snapshot(.none) : nil))
+  }
+
   private let rank = SnapshotRank(generation: 7, time: 9)
 
   @Test(

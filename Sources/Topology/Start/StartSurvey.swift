@@ -362,6 +362,12 @@ package struct StartSurvey: Sendable {
     var facts: StartFacts = StartFacts()
     (facts.cluster, facts.isForced, facts.hasDiverged) = (.written, isForced, unrelated?.cluster == cluster)
     if own.isScanningJournal, !notes.history.runs.isEmpty { facts.directory = .reading }
+    // A member makes no offers, so the other seekers must learn of the operator's decision before this node joins.
+    if facts.isForced, facts.hasDiverged,
+      let unaware: Heard = heard.first(where: { !$0.offer.isForced && (chosen != nil || !$0.offer.seesDivergence) })
+    {
+      return .snapshot(unaware.address)
+    }
     return obstacle(facts)
   }
 
