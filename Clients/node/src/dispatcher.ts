@@ -271,7 +271,7 @@ export class Dispatcher implements PoolListener, CallListener, Paced {
     // The result of a retry may come from an older owner, through a node that has codes.
     const mayLackCode = connection.version < CODE_VERSION || operation.mayBeApplied;
     const code = causeOf(reply.cause, mayLackCode ? message : "");
-    if (code === "upgrade-required" && operation.code === Code.put && operation.traffic === Traffic.poll) {
+    if (code === "upgrade-required" && operation.code === Code.put && operation.conditions?.range !== undefined) {
       // A lock does not retry until all nodes are upgraded, since it can poll instead.
       this.fail(operation, refusal(400, message, code));
     } else if (status === 429 || status === 503 || status === 504) {

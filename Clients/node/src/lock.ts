@@ -12,6 +12,7 @@ import {
 import type { CallOptions, Revision } from "./options";
 import { endOfWait, found, pause } from "./polling";
 import type { Reply } from "./reply";
+import { onAbort } from "./signals";
 import { clearTimeout, setTimeout } from "./timers";
 
 export interface LockOptions extends CallOptions {
@@ -139,6 +140,10 @@ function withdraw(map: KVMap<string>, key: string, revision: Revision): void {
   map.delete(key, { if: revision }).catch(() => undefined);
 }
 
+function withdrawIfGranted(map: KVMap<string>, key: string, request: Promise<Revision | false>): void {
+  request.then((revision) => revision && withdraw(map, key, revision), () => undefined);
+}
+
 /** Returns false if the lock is taken. */
 function create(
   map: KVMap<string>, key: string, make: () => Operation, options: CallOptions,
@@ -150,6 +155,21 @@ function create(
     .catch(falseIfConflict);
 }
 
+/** Like `create`, but also returns false if others are waiting. A wait of 0 can use a session key. */
+function createIfNext(
+  map: KVMap<string>, key: string, make: () => Operation, { signal, timeout }: CallOptions,
+): Promise<Revision | false> {
+  // The request outlives an abort, which would acknowledge its result before a grant could be withdrawn.
+  const request = create(map, key, () => make().with({ range: encodeRange(0, 0) }), { timeout });
+  return new Promise((resolve, reject) => {
+    const unsubscribe = onAbort(signal, () => {
+      reject(signal!.reason);
+      withdrawIfGranted(map, key, request);
+    });
+    request.finally(unsubscribe).then(resolve, reject);
+  });
+}
+
 /** Like `create`, but waits. Returns undefined if the nodes or the map's mode do not support that. */
 async function waitInLine(
   map: KVMap<string>, key: string, make: () => Operation, deadline: number, options: CallOptions,
@@ -157,18 +177,24 @@ async function waitInLine(
   const { signal, timeout = map.dispatcher.timeout } = options;
   signal?.throwIfAborted();
   if ((map.dispatcher.pool.home?.version ?? QUEUE_VERSION) < QUEUE_VERSION) return undefined;
-  const wait = Math.max(0, Math.min(deadline - performance.now(), MAX_WAIT));
-  const makeWaiting = (): Operation => make().with({ waitsUntil: performance.now() + wait });
+  // The number of the ordinary key, once the caller waits.
+  let sequence = 0;
   map.dispatcher.lockWaiters++;
   try {
+    const revision = await createIfNext(map, key, make, options);
+    if (revision) return revision;
+    sequence = nextSequence();
+    const wait = Math.max(0, Math.min(deadline - performance.now(), MAX_WAIT));
+    const makeWaiting = (): Operation => make().withSequence(sequence).with({ waitsUntil: performance.now() + wait });
     return await create(map, key, makeWaiting, { signal, timeout: wait + checkTimeout(timeout) });
   } catch (error) {
-    if (signal?.aborted) {
-      // No frame cancels a write. Repeating it without a wait settles its result, so it cannot be granted later.
-      create(map, key, make, {}).then((revision) => revision && withdraw(map, key, revision), () => undefined);
-    }
     const cause = error instanceof UnknownOutcomeError ? error.cause : error;
-    if (cause instanceof RefusedError && cause.status === 400) return undefined;
+    const isUnsupported = cause instanceof RefusedError && cause.status === 400;
+    if (sequence !== 0 && (signal?.aborted || isUnsupported)) {
+      // No frame cancels a write. Repeating it without a wait settles its result, so it cannot be granted later.
+      withdrawIfGranted(map, key, create(map, key, () => make().withSequence(sequence), {}));
+    }
+    if (isUnsupported) return undefined;
     throw error;
   } finally {
     map.dispatcher.lockWaiters--;
@@ -198,11 +224,8 @@ export async function acquire(map: KVMap<string>, key: string, options: LockOpti
   for (;;) {
     let since = leaseTime();
     const mayWait = wait > 0 && map.dispatcher.lockWaiters < MAX_WAITERS;
-    // A cancelled wait is settled with its key.
-    const sequence = mayWait ? nextSequence() : 0;
     const make = (): Operation =>
-      new Operation(Code.put, map.id, key).withValue(map.codec, value).withOptions({ if: "absent", ttl })
-        .withSequence(sequence);
+      new Operation(Code.put, map.id, key).withValue(map.codec, value).withOptions({ if: "absent", ttl });
     const waited = mayWait ? await waitInLine(map, key, make, deadline, { signal, timeout }) : undefined;
     const revision = waited ?? (await create(map, key, make, { signal, timeout }));
     if (revision) {

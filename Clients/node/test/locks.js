@@ -3,7 +3,7 @@
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { client, kvd, newMap, program, times, unique, until } = require("./support");
+const { client, kvd, newMap, program, proxy, times, unique, until } = require("./support");
 
 test("hundreds of waiters are served in order, and aborted ones leave", async (t) => {
   const map = await newMap(t);
@@ -24,6 +24,22 @@ test("hundreds of waiters are served in order, and aborted ones leave", async (t
   await last.release();
   assert.deepEqual(order, await names);
   assert.equal(await map.lockHolder("door"), undefined);
+});
+
+test("an aborted attempt is withdrawn although its reply is lost", async (t) => {
+  const link = await proxy(t);
+  const map = await newMap(t);
+  const remote = (await client(t, link.options)).map(map.name);
+  const [controller, forward] = [new AbortController(), link.onReply];
+  const attempt = remote.lock("door", { ttl: 600000, signal: controller.signal });
+  link.onReply = () => undefined;
+  await until(() => map.get("door"));
+  controller.abort();
+  await assert.rejects(attempt, { name: "AbortError" });
+  link.onReply = forward;
+  link.loseReply();
+  await remote.get("other");
+  await until(async () => !(await map.get("door")));
 });
 
 test("a lock polls where writes cannot wait", async (t) => {

@@ -30,9 +30,13 @@ test("writes that wait have no session key", async (t) => {
   const [map, queue] = [kv.map(unique()), kv.log(unique()).queue("q")];
   await queue.create();
   (await client(t)).map(map.name).handle("t", () => 1);
+  await map.lock("door");
   link.sent = [];
-  await Promise.all([map.lock("door"), queue.take({ wait: 1 }), map.send("k", "t")]);
+  await Promise.all([queue.take({ wait: 1 }), map.send("k", "t")]);
   assert.deepEqual(sessionKeys(link), []);
+  await assert.rejects(map.lock("door", { wait: 20 }), kvd.ConditionFailedError);
+  // Only the first attempt has one, since it does not wait.
+  assert.equal(sessionKeys(link).length, 1);
 });
 
 test("a write that is stuck does not hold back the floor of all later ones", async (t) => {
