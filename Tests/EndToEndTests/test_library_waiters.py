@@ -1,11 +1,13 @@
-"""Libraries that speak frames, with more waiting calls than a connection can carry."""
+"""What calls that may wait cost a library's connections and a node's memory."""
 
 import pytest
 
-from drivers import Driver, running
+from drivers import DRIVERS, Driver, running
 from node import until
+from pipelines import metric
 
-pytestmark = pytest.mark.parametrize("library", ["node", "swift"])
+with_frames = pytest.mark.parametrize("library", ["node", "swift"])
+# More than a connection can carry.
 WAITERS = 5000
 
 
@@ -16,6 +18,7 @@ def assert_serves_calls(kv):
 
 
 @pytest.mark.extended
+@with_frames
 def test_requests_for_a_worker_do_not_block_that_worker(library):
     with running(memory="256MiB") as node, Driver(library, [node]) as kv:
         requests = [kv.start("send", map="m", key=str(n), type="add", value="1") for n in range(WAITERS)]
@@ -24,6 +27,7 @@ def test_requests_for_a_worker_do_not_block_that_worker(library):
         assert {request.next() for request in requests} == {"1"}
 
 
+@with_frames
 def test_the_waiters_of_a_lock_do_not_block_its_holder(library):
     with running(memory="256MiB") as node, Driver(library, [node]) as kv:
         kv.lock(map="m", key="door", ttl=100_000)
@@ -33,3 +37,17 @@ def test_the_waiters_of_a_lock_do_not_block_its_holder(library):
         kv.unlock(map="m", key="door")
         until(lambda: any(waiter.has_line for waiter in waiters), "a waiter gets the lock", 30)
         kv.kill()
+
+
+@pytest.mark.parametrize("library", DRIVERS)
+def test_free_locks_leave_no_lasting_results(library):
+    def used_after(cycles):
+        for _ in range(cycles):
+            kv.lock(map="m", key="door", ttl=60_000)
+            kv.unlock(map="m", key="door")
+        return metric(node, 'kvd_memory_bytes{kind="retry_results"}')
+
+    with running(memory="128MiB") as node, Driver(library, [node]) as kv:
+        before = used_after(20)
+        # With ordinary idempotency keys, that would be about 30 kB.
+        assert used_after(300) - before < 10_000

@@ -65,6 +65,7 @@ def test_a_fork_that_bypasses_the_hooks_of_python_is_noticed(node, space, increm
 def test_a_child_does_not_withdraw_an_attempt_of_its_parent_to_get_a_lock(node, space):
     """The child finalizes the calls of threads that it does not inherit."""
     with kvd.Client(address(node)) as kv:
+        assert not kv.map(space).contains("door")
         attempt = kv.map(space).lock("door")._attempt(0, False)
         next(attempt)
         if not (pid := os.fork()):

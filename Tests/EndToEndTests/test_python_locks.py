@@ -14,13 +14,13 @@ from node import lasts, until
 from python_client import Proxy, address, background
 
 
-def test_waiters_are_served_in_order_with_one_request_each(connect, kv, node, space):
+def test_waiters_are_served_in_order_without_polling(connect, kv, node, space):
     def work(name):
         with remote.lock("door", holder=name):
             order.append(first.holder())
 
     def attempts():
-        return sum(data.startswith(b"PUT") for data in proxy.requests)
+        return sum(data.startswith(b"PUT") and b"&wait=0ms" not in data for data in proxy.requests)
 
     order, waiters = [], []
     with Proxy(node) as proxy:
@@ -170,8 +170,9 @@ def test_waiters_beyond_the_limit_share_connections_and_block_no_other_lock(node
                 tasks = asyncio.gather(*(work(kv.map(space)) for _ in range(12)))
                 assert not await kv.map(space).lock("door").acquire(timeout=0.1)
                 assert await kv.map(space).lock("window").acquire(timeout=5)
-                # The holder, the attempt that timed out, and three waiters.
-                assert sum(b"/door" in data and b"&wait=" in data for data in proxy.requests) <= 5
+                # The attempt that timed out, and three waiters.
+                assert sum(b"&wait=" in data and b"&wait=0ms" not in data for data in proxy.requests
+                           if b"/door" in data) <= 4
             await asyncio.wait_for(tasks, 20)
 
     monkeypatch.setattr("kvd._core.MAX_WAITING", 3)
@@ -227,3 +228,28 @@ def test_a_task_that_is_cancelled_as_it_leaves_a_lock_releases_it_in_a_busy_clie
 
     tasks = []
     asyncio.run(main())
+
+
+def test_later_writes_do_not_acknowledge_a_cancelled_attempt_before_it_is_withdrawn(kv, node, space):
+    def on_request(data):
+        if data.startswith(b"PUT") and b"&wait=" in data:
+            proxy.on_response = lambda reply: b"" if reply.startswith(b"HTTP/1.1 201") else reply
+        elif data.startswith(b"PUT"):
+            has_written.wait(10)
+        return data
+
+    async def main():
+        async with kvd.AsyncClient(proxy.address) as remote:
+            task = asyncio.create_task(remote.map(space).lock("door", ttl=600).acquire())
+            await asyncio.to_thread(until, lambda: locks.contains("door"), "the lock is granted")
+            task.cancel()
+            await asyncio.wait([task])
+            assert await remote.map(space).touch("door", 600)
+            proxy.restore()
+            has_written.set()
+            await asyncio.to_thread(until, lambda: not locks.contains("door"), "the lock is free")
+
+    locks, has_written = kv.map(space), threading.Event()
+    with Proxy(node) as proxy:
+        proxy.on_request = on_request
+        asyncio.run(main())

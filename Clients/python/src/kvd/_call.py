@@ -63,7 +63,7 @@ class Call:
         if self.key:
             path, query = (path + "_", f"{query}&key={self.key}") if has_key_parameter else (path + self.key, query)
         if self.waits_until:
-            query += f"&wait={max(1, math.ceil((self.waits_until - now) * 1000))}ms"
+            query += f"&wait={max(0, math.ceil((self.waits_until - now) * 1000))}ms"
         if not self.kind.has_timeout:
             start, query = "?" if query else "", query[1:]
         elif limit == FIRST_ATTEMPT:

@@ -214,11 +214,29 @@ class Core:
         raise self._give_up(False, "Too many earlier writes are unfinished.")
 
     def ordinary_key(self) -> str:
-        """Returns the header for `write_with_key`. It is empty if the client sends no idempotency keys."""
+        """Returns the header for a write that could hold back acknowledgements, or be applied after its response.
+
+        It is empty if the client sends no idempotency keys.
+        """
         return self.sessions.ordinary_key() if self.is_idempotent else ""
 
+    def reserve_key(self, name: str, deadline: float) -> Op[tuple[str, Callable[[], None]]]:
+        """Returns a header for `write_with_key` on the map `name`, and a function that acknowledges the result.
+
+        Until then, the write can be repeated, for up to one timeout after `deadline`. Like other writes, it gets a
+        session key unless the map is checked.
+        """
+        if not self.is_idempotent or self.modes.get(name) == "checked":
+            return self.ordinary_key(), lambda: None
+        if not self.monitor.is_ready:
+            yield from self.connect(deadline)
+        sessions, call = self.sessions, Call(Kind(None), "", "", "", deadline)
+        reservation = self.try_session(call, name, 1) or (yield from self._await_session(call, name, 1))
+        sessions.extend(reservation, deadline + self.timeout)
+        return call.headers, lambda: sessions.end(reservation)
+
     def write_with_key(self, call: Call, header: str) -> Op[Response]:
-        """Sends a write that could hold back the session's acknowledgements, or be applied after its response."""
+        """Sends a write with a header from `ordinary_key` or `reserve_key`."""
         call.headers += header
         call.is_repeatable = bool(header)
         return self.call(call)

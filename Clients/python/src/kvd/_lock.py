@@ -200,11 +200,18 @@ class LockOperations:
 
     def _attempt(self, give_up_at: float, may_wait: bool) -> Op[bool | None]:
         """Returns whether the lock was acquired, or None if it is taken and the request did not wait."""
-        began, idempotency_key, pid = uptime(), self._core.ordinary_key(), os.getpid()
-        lease = None
+        began, deadline, pid = uptime(), self._deadline(give_up_at), os.getpid()
+        idempotency_key, acknowledge = yield from self._core.reserve_key(self._keys.name, deadline)
+        lease, is_withdrawing = None, False
         try:
-            waited = (yield from self._wait_in_line(idempotency_key, give_up_at)) if give_up_at and may_wait else None
-            response = waited or (yield from self._create(idempotency_key, self._deadline(give_up_at)))
+            # A wait of 0 can use a session key, and unlike a plain write does not overtake the waiters.
+            waited = (yield from self._wait_in_line(idempotency_key, deadline, 0)) if give_up_at and may_wait else None
+            if waited and waited.status == 412:
+                acknowledge()
+                idempotency_key, wait = self._core.ordinary_key(), min(give_up_at - monotonic(), MAX_WAIT)
+                waited = yield from self._wait_in_line(idempotency_key, self._deadline(give_up_at), wait)
+                deadline = self._deadline(give_up_at)
+            response = waited or (yield from self._create(idempotency_key, deadline))
             if response.status == 412:
                 return False if waited else None
             lease = Lease(revision_of(response), began + self._ttl, self._core.process, weakref.ref(_caller()),
@@ -227,16 +234,21 @@ class LockOperations:
                 lease.has_ended, lease.valid_until = True, 0
                 self._clean_up(self._delete(lease.revision))
             elif idempotency_key and not isinstance(error, (RefusedError, UnavailableError)):
-                self._clean_up(self._withdraw(idempotency_key))
+                self._clean_up(self._withdraw(idempotency_key, acknowledge))
+                # The withdrawal needs the result, and acknowledges it.
+                is_withdrawing = True
             raise
+        finally:
+            if not is_withdrawing:
+                acknowledge()
 
     def _value(self) -> bytes:
         return dumps(f"{socket.gethostname()}:{os.getpid()}" if self._name is None else self._name).encode()
 
-    def _wait_in_line(self, idempotency_key: str, give_up_at: float) -> Op[Response | None]:
+    def _wait_in_line(self, idempotency_key: str, deadline: float, wait: float) -> Op[Response | None]:
         """Returns None if the nodes or the map's mode do not support waiting writes."""
-        call = self._creation(self._deadline(give_up_at))
-        call.kind, call.waits_until = _WAITING_WRITE, min(give_up_at, monotonic() + MAX_WAIT)
+        call = self._creation(deadline)
+        call.kind, call.waits_until = _WAITING_WRITE, monotonic() + wait
         response = yield from self._keys._write(self._key, call, self._core.write_with_key(call, idempotency_key))
         return None if response.status == 400 or response.needs_upgrade else response
 
@@ -251,9 +263,12 @@ class LockOperations:
     def _delete(self, revision: Revision) -> Op[Response]:
         return self._keys._change("DELETE", self._key, "", None, None, revision)
 
-    def _withdraw(self, idempotency_key: str) -> Op[None]:
+    def _withdraw(self, idempotency_key: str, acknowledge: Callable[[], None]) -> Op[None]:
         """Repeating an attempt reveals its revision, and keeps it from being applied later."""
-        response = yield from self._create(idempotency_key, self._core.deadline(None))
+        try:
+            response = yield from self._create(idempotency_key, self._core.deadline(None))
+        finally:
+            acknowledge()
         if response.status < 300:
             yield from self._delete(revision_of(response))
 

@@ -111,7 +111,7 @@ class Sessions:
     """All writes share one session, unless a hanging write blocks it. Each scope then uses a spare session of its own,
     so that further hanging writes do not hold back the results of the others. A scope is a map or log with a concern.
 
-    Only `begin` takes the lock: the child of a fork may end writes of its parent's threads.
+    Only `begin` and `extend` take the lock: the child of a fork may end writes of its parent's threads.
     """
 
     def __init__(self) -> None:
@@ -146,6 +146,13 @@ class Sessions:
             unfinished[sequence] = call.deadline
             call.headers += f"{session.prefix}{_pack(sequence, session.floor).hex()}\r\n"
             return unfinished, sequence
+
+    def extend(self, reservation: Reservation, deadline: float) -> None:
+        """Keeps a write unacknowledged until this later deadline, unless it ends."""
+        unfinished, sequence = reservation
+        with self._lock:
+            if sequence in unfinished:
+                unfinished[sequence] = deadline
 
     def end(self, reservation: Reservation) -> None:
         unfinished, sequence = reservation
