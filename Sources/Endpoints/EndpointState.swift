@@ -94,7 +94,13 @@ extension EndpointState: EndpointService {
       task.replyTo = core.openGap(entry)
       return task.start(&core)
     }
-    let task: WaitingWriteTask = try WaitingWriteTask(operation, &core)
+    var write: Operation = operation
+    if write.hasOptions, core.cluster.permits(.sessions) {
+      let now: UInt64 = core.monotonicMilliseconds
+      write.options.keyRate = core.connections.keyRates.rate(
+        of: write.options.idempotencyKey, from: entry.connection.pointee.address, now: now)
+    }
+    let task: WaitingWriteTask = try WaitingWriteTask(write, &core)
     task.replyTo = core.openGap(entry)
     task.start(&core)
   }

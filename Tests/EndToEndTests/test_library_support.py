@@ -193,6 +193,26 @@ def test_one_client_cannot_use_up_the_memory_for_results(io, session):
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize("query, prefix, condition", [
+    pytest.param("", "kvd~", {}, id="a new session each"),
+    pytest.param("?ttl=1ms&wait=5ms&timeout=1ms", "lock", {"If-None-Match": "*"}, id="locks")])
+def test_single_writes_cannot_use_up_the_memory_for_results(start, session, query, prefix, condition):
+    node = start("--cores", "1", memory="32MiB")
+    with node.connect() as busy:
+        def is_refused(count=200):
+            keys = [f"{prefix}{os.urandom(6).hex()}{1:08x}{1:08x}" for _ in range(count)]
+            busy.send(b"".join(request("PUT", f"/busy-{n}{query}", b"v", {"Idempotency-Key": key, **condition})
+                               for n, key in enumerate(keys)))
+            return {busy.response().status for _ in keys} == {503}
+
+        until(is_refused, "the busy client is refused", 25, every=0)
+        for n in range(1, 100):
+            is_refused(5)
+            for headers in {"Idempotency-Key": f"quiet-{n}"}, session(n, n):
+                assert node.call("POST", f"/{n}?op=append", b"v", headers).status < 300
+
+
+@pytest.mark.extended
 def test_sessions_that_never_acknowledge_cannot_use_up_the_memory_for_results(start, session):
     node, keys = start("--cores", "1", memory="32MiB"), [b"%d" % n for n in range(1000)]
 

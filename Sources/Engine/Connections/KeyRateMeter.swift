@@ -1,6 +1,7 @@
 import Wire
 
-/// Finds the clients that send many ordinary idempotency keys, so that owners can refuse those first.
+/// Finds the clients that send many ordinary idempotency keys or open many sessions, so that owners can refuse those
+/// first.
 ///
 /// Each host and each connection has a leaky bucket, chosen by a hash. Clients may share a bucket by chance.
 package struct KeyRateMeter {
@@ -12,10 +13,10 @@ package struct KeyRateMeter {
   private static var interval: UInt64 { 100 }
   private static var burst: UInt64 { 300 * interval }
 
-  /// Counts a write, unless it has no key or a session key.
+  /// Counts a write, unless it has no key or continues a session.
   @inline(__always)
   package mutating func rate(of key: UnsafeRawBufferPointer, from client: PeerAddress, now: UInt64) -> KeyRate {
-    key.isEmpty || SessionKey(key) != nil ? .low : count(client, now: now)
+    key.isEmpty || SessionKey(key)?.opensSession == false ? .low : count(client, now: now)
   }
 
   private mutating func count(_ client: PeerAddress, now: UInt64) -> KeyRate {

@@ -26,6 +26,9 @@ package struct SessionKey {
     if floor == 0 { return nil }
   }
 
+  /// Whether the sequence is 1, in binary or as text.
+  @inline(__always) var opensSession: Bool { sequence == 1 || sequence == 0x3030_3030_3030_3031 }
+
   /// - Precondition: the key is a session key.
   @inline(__always)
   static func sequence(of key: UnsafeRawBufferPointer) -> UInt64 {

@@ -43,7 +43,8 @@ extension Keyspace {
       bytes = session?.pointee.results.bytes ?? 0
       // A client that writes once and exits never acknowledges its results, so new sessions get less.
       let hasAcknowledged: Bool = session?.pointee.results.hasForgotten == true
-      share = bytes > (hasAcknowledged ? sixteenth / 2 : Self.firstResultBytes) ? 14 : hasAcknowledged ? 16 : 15
+      let isLarge: Bool = bytes > (hasAcknowledged ? sixteenth / 2 : Self.firstResultBytes)
+      share = isLarge ? min(share, 14) : hasAcknowledged ? 16 : share
     }
     return results.footprint < share * sixteenth && bytes < share * min(sixteenth / 2, Limits.partitionResultBytes / 16)
   }
