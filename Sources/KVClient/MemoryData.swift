@@ -121,6 +121,8 @@ struct MemoryData: Sendable {
         : execute(view, name)
     case .list, .listValues: answer = list(name, view)
     case .deleteKeys: answer = deleteKeys(name, of: map)
+    case .readChanges where maps.isCache(map):
+      answer = ClientAnswer(error: 400, "A cache can't be watched: its values are not replicated.")
     case .readChanges: answer = readChanges(name, view)
     case .appendMessage: answer = appendMessage(name.key, view)
     case .readMessages: answer = trimLog(name.key).read(view.range ?? FrameRange())

@@ -47,6 +47,7 @@ extension Checks {
     try await accounts.update("cached", to: 2)
     expect(try await accounts["cached"] == 2)
     expect(try await accounts.settings().mode == .cache)
+    await expectRefusal(400) { try await accounts.replica() }
 
     await expectRefusal(400) { try await accounts.update("cached", to: 3, concern: .synced) }
     var synced = KVMapSettings(mode: .replicated)

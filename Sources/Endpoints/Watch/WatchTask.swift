@@ -61,7 +61,7 @@ final class WatchTask: HTTPTask, RequestTask {
     }
     try context.connections.access.check(request.entry.connection, .read, map)
     let isCache = map.withUnsafeBytes { context.maps.settings(of: $0).mode == .cache }
-    guard !isCache else { throw Problem(.invalid, "A cache can't be watched: its values are not replicated.") }
+    guard !isCache else { throw .watchOfCache }
     if context.maps.hasModes { map = map.withUnsafeBytes { [UInt8](context.maps.marked($0)) } }
     var watch = Watch(WatchTopic(map: map, prefix: prefix, showsValues: showsValues), life: context.cluster.life)
     if let last = request.head.pointee.field("last-event-id", in: request.bytes) { from = [UInt8](last) }

@@ -13,6 +13,7 @@ extension Core {
     guard shard.cluster.permits(.messages) else { return OperationResult(.needs(.messages)) }
     guard let request = ChangePage(operation.pointee.body) else { return OperationResult(.badChanges) }
     let key = operation.pointee.key
+    guard !key.isCached else { return OperationResult(.watchOfCache) }
     if request.wantsRecord {
       let map = UnsafeRawBufferPointer(start: key.map, count: key.mapCount)
       return request.record(ofMap: map, in: shard.store, partitions: shard.partitions)
@@ -33,7 +34,7 @@ extension Core {
       shard.turn.budget.charge(page.isWhole ? request.places.count * TurnBudget.operationCost : ChangeFeed.scanBytes)
     }
     page.count = records.count
-    page.keyspace = key.isAtomic ? 2 : key.isCached ? 3 : 1
+    page.keyspace = key.isAtomic ? 2 : 1
     if records.count > 0, records[records.count - 1].isLarge {
       if request.hasStubs {
         page.hasStubs = true
@@ -195,4 +196,7 @@ extension Shard {
 
 extension Problem {
   static var badChanges: Problem { Problem(.invalid, "Malformed request for changes.") }
+  package static var watchOfCache: Problem {
+    Problem(.invalid, "A cache can't be watched: its values are not replicated.")
+  }
 }
