@@ -86,6 +86,7 @@ final class Driver: Backend, TaskExecutor {
   /// Executes an operation, or with nil waits only for a connection.
   @inline(__always)
   func call(_ operation: ClientOperation?, timeout: UInt64) async -> Result<ClientAnswer, ClientFailure> {
+    guard !Task.isCancelled else { return .failure(.cancelled) }
     let tag = nextTag()
     // Kept here: the handler would copy it as a value of any type, which takes long.
     var result: Result<ClientAnswer, ClientFailure> = .failure(.cancelled)
@@ -103,6 +104,9 @@ final class Driver: Backend, TaskExecutor {
 
   @inline(__always)
   func callAll(_ operations: ClientOperations, timeout: UInt64) async -> ClientResults {
+    guard !Task.isCancelled else {
+      return ClientResults([Result](repeating: .failure(.cancelled), count: operations.count))
+    }
     let tag = nextTag()
     return await withTaskCancellationHandler {
       await withUnsafeContinuation { waiter in
@@ -182,12 +186,9 @@ final class Driver: Backend, TaskExecutor {
 }
 
 extension Duration {
-  /// Whole milliseconds, rounded up.
+  /// Whole milliseconds, rounded up. At most a hundred years, which are as good as for ever and can be added to.
   var milliseconds: Int64 {
-    let (seconds, parts) = components
-    let (whole, overflows) = seconds.multipliedReportingOverflow(by: 1000)
-    // A hundred years are as good as for ever, and can be added to.
-    let longest: Int64 = 3_155_760_000_000
-    return overflows ? longest : min(longest, whole + (parts + 999_999_999_999_999) / 1_000_000_000_000_000)
+    let (seconds, parts): (Int64, Int64) = max(.zero - .never, min(self, .never)).components
+    return seconds * 1000 + (parts + 999_999_999_999_999) / 1_000_000_000_000_000
   }
 }

@@ -64,7 +64,7 @@ extension KVMap {
     try await writeAll(.delete, keys, [], ClientTerms(), concern)
   }
 
-  /// Writes all keys in parts. Returns how many there were.
+  /// Writes all keys in parts, until one of them times out. Returns how many there were.
   private func writeAll(
     _ operation: FrameOperation, _ keys: [String], _ values: [[UInt8]], _ terms: ClientTerms, _ concern: KVConcern
   ) async throws -> Int {
@@ -77,13 +77,22 @@ extension KVMap {
       let part = part(of: keys, from: start)
       let results = try await callAll(operation, part, self.part(of: values, from: start), terms: terms)
       count += part.count - results.missing - results.others.count
+      var hasTimedOut: Bool = false
       for (place, result) in results.others {
         do {
           if try client.check(result).status != 404 { count += 1 }
         } catch let error as KVError {
           errors[part[place]] = error
+          // Without an idempotency key, a write fails at once when its response is lost.
+          if case .unknownOutcome = error, terms.once != nil { hasTimedOut = true }
+          if case .unavailable = error { hasTimedOut = true }
         }
       }
+      guard hasTimedOut else { continue }
+      for key in keys[(start + part.count)...] where errors[key] == nil {
+        errors[key] = .unavailable(reason: "Not sent, because the writes of earlier keys timed out.")
+      }
+      break
     }
     guard errors.isEmpty else { throw KVPartialError(errors: errors) }
     return count

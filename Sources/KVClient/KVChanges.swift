@@ -192,8 +192,8 @@ final class ChangeReader {
   }
 
   private func ask(_ source: Int, _ operation: ClientOperation) {
+    let wait: Duration = .milliseconds(watch.wait(of: source))
     let question = Task { [client, answers, resumes] in
-      let wait: Duration = .milliseconds(Int(ClientWatch.patience))
       answers.add(
         source, await resumes ? client.resumingCall(operation, wait: wait) : client.patientCall(operation, wait: wait))
     }

@@ -140,7 +140,7 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
       } catch {
         throw error.error
       }
-      let patience = Duration.milliseconds(Int(ClientWatch.patience))
+      let patience = Duration.milliseconds(Int(wait))
       let answer = try log.client.check(
         await follows
           ? log.client.resumingCall(operation, wait: patience) : log.client.patientCall(operation, wait: patience))

@@ -110,6 +110,11 @@ package struct ClientWatch: Sendable {
     return questions
   }
 
+  /// Milliseconds for which the pending question of a source may wait at its node. The first ones never wait.
+  package func wait(of number: Int) -> UInt64 {
+    sources[number].isWhole ? sources[number].waitEnd - sources[number].askedAt : 0
+  }
+
   private func question(_ number: Int, wantsPlaces: Bool, wait: UInt32) throws(ClientFailure) -> ClientOperation {
     let source = sources[number]
     var page = ChangePage()

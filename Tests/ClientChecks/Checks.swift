@@ -332,6 +332,15 @@ import Logging
     let cancelled = Task { try await texts["word"] }
     cancelled.cancel()
     _ = await cancelled.result
+    let counters = kv.map("cancelled", of: Int.self)
+    await Task {
+      withUnsafeCurrentTask { $0?.cancel() }
+      for _ in 0..<200 {
+        _ = try? await counters.increment("one")
+        try? await counters.update(["many": 1])
+      }
+    }.value
+    expect(try await counters.get(["one", "many"]).isEmpty)
     let other = try await KVClient(join: ["localhost:1", address])
     other.close()
     do {
