@@ -73,14 +73,15 @@ extension KVClient {
     let operation: ClientOperation
     var withdrawal: Withdrawal?
     do throws(ClientFailure) {
-      if kind == .put, wait != nil {
+      let waits: Bool = wait ?? .zero > .zero
+      if kind == .put, waits {
         terms.once = ordinaryKey()
         let put: ClientOperation = try ClientOperation(kind, map: map, key: key, value: value, terms: terms)
         terms.range = FrameRange(from: 0)
         withdrawal = Withdrawal(
           put: put, lastAttempt: try ClientOperation(kind, map: map, key: key, value: value, terms: terms))
       } else {
-        terms.once = retryKey(waits: wait != nil)
+        terms.once = kind == .put && wait != nil ? .session : retryKey(waits: waits)
       }
       terms.range = wait.map { FrameRange(from: UInt64(max(0, $0.milliseconds))) }
       operation = try ClientOperation(kind, map: map, key: key, value: value, terms: terms)

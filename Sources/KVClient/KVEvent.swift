@@ -57,6 +57,7 @@ final class EventList: Sendable {
     var readers: [Int: AsyncStream<KVEvent>.Continuation] = [:]
     var count = 0
     var isOver = false
+    var clusterChanges: Int = 0
     /// What is true now, as the events that said so.
     var connections: [KVEvent] = []
     var nodes: [KVEvent] = []
@@ -93,7 +94,10 @@ final class EventList: Sendable {
   func tell(_ event: ClientEvent) {
     log?.tell(event)
     metrics.tell(event)
-    if case .clusterReplaced(let old, let new) = event { onClusterChange?(old, new) }
+    if case .clusterReplaced(let old, let new) = event {
+      state.withLock { $0.clusterChanges += 1 }
+      onClusterChange?(old, new)
+    }
     guard let event = KVEvent(event) else { return }
     state.withLock { state in
       switch event {
@@ -113,6 +117,9 @@ final class EventList: Sendable {
       for reader in state.readers.values { reader.yield(event) }
     }
   }
+
+  /// How often the client has continued with a new cluster.
+  var clusterChanges: Int { state.withLock { $0.clusterChanges } }
 
   /// Whether the client is closed.
   var isOver: Bool { state.withLock { $0.isOver } }

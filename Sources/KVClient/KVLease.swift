@@ -7,23 +7,37 @@ public final class KVLease: Sendable {
   private let lock: KVLock
   private let state: Mutex<State>
 
+  /// When a request that sets the time to live was sent, and to which cluster.
+  struct Confirmation {
+    let time: ContinuousClock.Instant = .now
+    private let clusterChanges: Int
+
+    init(_ client: KVClient) { clusterChanges = client.eventList.clusterChanges }
+
+    func isOfCurrentCluster(_ client: KVClient) -> Bool { clusterChanges == client.eventList.clusterChanges }
+  }
+
   private struct State {
     /// The key cannot expire before this time.
     var deadline: ContinuousClock.Instant
+    /// The last request that succeeded.
+    var confirmation: Confirmation
     var renewal: Task<Void, any Error>?
     /// The timers of `waitUntilLost`.
     var timers: Set<Task<Void, any Error>> = []
   }
 
-  /// - Parameter start: when the request was sent that last set the time to live.
-  init(_ lock: KVLock, _ revision: KVRevision, since start: ContinuousClock.Instant) {
+  /// How soon a change of the cluster causes a renewal.
+  private static var checkInterval: Duration { .milliseconds(500) }
+
+  init(_ lock: KVLock, _ revision: KVRevision, since start: Confirmation) {
     (self.lock, self.revision) = (lock, revision)
-    state = Mutex(State(deadline: start + lock.ttl))
+    state = Mutex(State(deadline: start.time + lock.ttl, confirmation: start))
     let renewal: Task<Void, any Error> = Task.detached { [weak self] in
-      var next: ContinuousClock.Instant? = start + lock.ttl / 3
+      var next: ContinuousClock.Instant? = start.time + lock.ttl / 3
       while let time: ContinuousClock.Instant = next {
-        try await Task.sleep(until: time)
-        next = await self?.renew()
+        try await Task.sleep(until: min(time, .now + Self.checkInterval))
+        if .now >= time || self?.isHeld != true { next = await self?.renew() }
       }
     }
     state.withLock { $0.renewal = renewal }
@@ -31,14 +45,22 @@ public final class KVLease: Sendable {
 
   deinit { end() }
 
-  /// False once the lock was released, its key was changed, or no renewal has succeeded within its time to live.
-  public var isHeld: Bool { state.withLock { .now < $0.deadline } }
+  /// False once the lock was released, its key was changed, or no renewal has succeeded within its time to live. Also
+  /// false after a change of the cluster, until the new cluster has confirmed the lock.
+  public var isHeld: Bool {
+    let (deadline, confirmation): (ContinuousClock.Instant, Confirmation) = state.withLock {
+      ($0.deadline, $0.confirmation)
+    }
+    return .now < deadline && confirmation.isOfCurrentCluster(lock.map.client)
+  }
 
-  /// Returns when ``isHeld`` becomes false.
+  private var hasEnded: Bool { state.withLock { .now >= $0.deadline } }
+
+  /// Returns when the lock is lost or released.
   ///
   /// - Throws: `CancellationError`.
   public func waitUntilLost() async throws {
-    while isHeld {
+    while !hasEnded {
       let timer: Task<Void, any Error> = state.withLock { state in
         state.timers.insert(Task { [deadline = state.deadline] in try await Task.sleep(until: deadline) })
           .memberAfterInsert
@@ -70,15 +92,15 @@ public final class KVLease: Sendable {
 
   /// Returns when to renew next; nil if the lock is lost.
   private func renew() async -> ContinuousClock.Instant? {
-    guard isHeld else { return nil }
-    let sent: ContinuousClock.Instant = .now
+    guard !hasEnded else { return nil }
+    let sent: Confirmation = Confirmation(lock.map.client)
     guard let isRenewed: Bool = try? await lock.renew(revision) else { return .now + lock.ttl / 10 }
     if !isRenewed { end() }
     return state.withLock { state in
       // A loss is final, even if a late renewal succeeds.
       guard .now < state.deadline else { return nil }
-      state.deadline = sent + lock.ttl
-      return sent + lock.ttl / 3
+      (state.deadline, state.confirmation) = (sent.time + lock.ttl, sent)
+      return sent.time + lock.ttl / 3
     }
   }
 

@@ -10,7 +10,7 @@ extension KVMap {
   ///   - holder: a name that others can read, of at most 4 KiB.
   ///   - sync: whether its writes wait for the disk, as with ``KVConcern/synced``.
   public func lock(_ key: String, ttl: Duration = .seconds(10), holder: String = "", sync: Bool = false) -> KVLock {
-    KVLock(map: client.map(name), key: key, ttl: ttl, name: holder, concern: sync ? .synced : .majority)
+    KVLock(map: client.map(name), key: key, ttl: min(ttl, .never), name: holder, concern: sync ? .synced : .majority)
   }
 
   /// Returns the value of a key. If there is none, one caller computes and stores it, and the others wait.
@@ -94,12 +94,16 @@ public struct KVLock: Sendable {
   /// Waits for the lock; nil if it is not granted in time.
   public func acquire(wait: Duration) async throws -> KVLease? {
     let start: ContinuousClock.Instant = .now
+    guard ttl > .zero else { throw KVError.refused(status: 400, reason: "The ttl of a lock must be positive.") }
     var polls: Bool = false
+    // The first attempt does not wait, so that a free lock needs only a session key. It cannot overtake waiters.
+    var isFirst: Bool = true
     while true {
       let remaining: Duration = min(wait - start.duration(to: .now), Self.maximumWait)
       let waitsAtNode: Bool = !polls && map.client.canWaitAtNode
+      let time: Duration = exchange(&isFirst, with: false) ? .zero : remaining
       do {
-        if let lease: KVLease = try await attempt(wait: waitsAtNode ? remaining : nil) { return lease }
+        if let lease: KVLease = try await attempt(wait: waitsAtNode ? time : nil) { return lease }
       } catch KVError.refused(let status, _) where waitsAtNode && (status == 400 || status == 503) {
         polls = true
         continue
@@ -115,14 +119,14 @@ public struct KVLock: Sendable {
   private func attempt(wait: Duration?) async throws -> KVLease? {
     var terms: ClientTerms = map.terms(.absent, concern)
     (terms.contentType, terms.timeToLive) = (ContentType.plainText, map.timeToLive(ttl))
-    var sent: ContinuousClock.Instant = .now
+    var sent: KVLease.Confirmation = KVLease.Confirmation(map.client)
     let reply: ClientAnswer = try await map.client.waitingCall(
       .put, map: map.map, key: key, value: Array(name.utf8), terms: terms, wait: wait
     ) { if let revision: Revision = $0.revision { _ = try await remove(KVRevision(revision)) } }
     guard let revision: KVRevision = reply.revision.map(KVRevision.init) else { throw KVError(unusable: reply) }
-    // The time to live started at an unknown moment of the wait. A renewal gives it a known start.
-    if sent.duration(to: .now) > ttl / 3 {
-      sent = .now
+    // The time to live started at an unknown moment of the wait, in any of the clusters. A renewal makes both known.
+    if sent.time.duration(to: .now) > ttl / 3 || !sent.isOfCurrentCluster(map.client) {
+      sent = KVLease.Confirmation(map.client)
       do {
         guard try await renew(revision) else { return nil }
       } catch {

@@ -77,21 +77,21 @@ extension ClientCore {
     // A reader of changes wants to know of which cluster they are, and that the ring says for certain.
     if operation.isPatient, links[place].connection.hasRing, ring.page.owners.isEmpty { return false }
     guard operation.isPatient || keepsOrder(partition, at: place) else { return false }
+    if operation.needsSessionKey, job.key == nil {
+      job.reservation = sessions.reserve(1, for: operation)
+      job.key = job.reservation?.key
+    }
     if operation.isContent, job.mayAskForRevision,
       let minimum = writes.minimum(partition, at: links[place].node, in: ring), !maps.isCache(operation)
     {
       job.asksForRevision = true
       links[place].connection.add(operation.asking(for: minimum), tag, in: partition)
     } else if let end: UInt64 = job.waitEnd {
-      links[place].connection.add(operation.withWriteWait(end - min(end, now)), tag, in: partition)
+      links[place].connection.add(operation.withWriteWait(end - min(end, now)), tag, in: partition, key: job.key)
     } else if job.timeoutEnd != .max {
       // A retry only gets the remaining time, so that no worker's result is applied after the timeout.
       links[place].connection.add(operation.withWorkerTimeout(UInt32(job.timeoutEnd - now)), tag, in: partition)
     } else {
-      if operation.needsSessionKey, job.key == nil {
-        job.reservation = sessions.reserve(1, for: operation)
-        job.key = job.reservation?.key
-      }
       links[place].connection.add(operation, tag, in: partition, key: job.key)
     }
     return true

@@ -17,7 +17,17 @@ extension Checks {
     expect(try await map["stolen"] == "thief")
     try await computeOnce(kv.map("computed"))
     try await failingRenewals()
+    try await extremeTimes(map)
     try await renewal
+  }
+
+  private static func extremeTimes(_ map: KVMap<String>) async throws {
+    expect(try await map.lock("endless", ttl: .seconds(UInt64.max)).withLock { $0.isHeld })
+    await expectRefusal(400) { try await map.lock("endless", ttl: .zero).acquire() }
+    try await map.update("lasting", to: "", ttl: .seconds(UInt64.max))
+    try await map.update("expired", to: "", ttl: .seconds(Int.min))
+    try await withTimeLimit { while try await map["expired"] != nil {} }
+    expect(try await map["lasting"] == "")
   }
 
   private static func renewal(_ map: KVMap<String>) async throws {

@@ -6,6 +6,7 @@ import signal
 import socket
 import subprocess
 import threading
+import time
 from concurrent.futures import Future, ThreadPoolExecutor
 
 import pytest
@@ -14,6 +15,7 @@ from certificates import Authority
 from drivers import DRIVERS, Driver, Failure, LocalCluster, failure, port_of, running
 from node import free_port, lasts, own_cluster, until
 from python_client import Proxy
+from timing import within
 
 HOSTS = 4
 each_library = pytest.mark.parametrize("library", DRIVERS)
@@ -106,6 +108,16 @@ def test_watches_and_replicas_see_every_key(kv, space):
     kv.delete(map=space, key="old")
     assert changes.next() == {"key": "old", "value": None}
     until(lambda: kv.replica(map=space) == {"new": "2"}, "the replica follows")
+
+
+def test_a_cache_has_no_replica_that_claims_to_be_current(kv, space):
+    kv.set(map=space, key="k", value="1")
+    assert kv.replica(map=space) == {"k": "1"}
+    kv.configure(map=space, mode="cache")
+    until(lambda: kv.is_stale(map=space), "the replica is stale")
+    kv.configure(map=f"{space}-other", mode="cache")
+    assert failure(kv.replica, map=f"{space}-other") == failure(kv.watch, map=space) == ("refused", 400)
+    assert kv.is_stale(map=space)
 
 
 def test_a_call_that_waits_delays_no_other(kv, space):
@@ -384,6 +396,32 @@ def test_discovered_nodes_are_reached_and_verified_by_their_advertised_name(libr
             kv.set(map="m", key="k", value="1")
             first.stop()
             assert kv.get(map="m", key="k") == "1"
+
+
+@pytest.mark.extended
+@each_library
+def test_a_lock_is_not_held_in_a_new_cluster(library):
+    options = ["--http", f"127.0.0.1:{free_port()}", "--peer", f"127.0.0.1:{free_port()}", "--cluster", own_cluster()]
+    with running(*options) as first, Driver(library, [first], timeout=30_000) as kv:
+        kv.lock(map="m", key="door", ttl=600_000)
+        first.stop()
+        with running(*options):
+            assert kv.get(map="m", key="door") is None
+            assert not kv.is_held(map="m", key="door")
+
+
+@pytest.mark.extended
+@each_library
+def test_a_bulk_write_to_a_silent_node_takes_one_timeout(library):
+    with running() as node, Driver(library, [node], timeout=1000) as kv:
+        kv.set(map="m", key="k", value="v")
+        node.send_signal(signal.SIGSTOP)
+        start = time.monotonic()
+        try:
+            failure(kv.set_many, map="m", values=dict.fromkeys(map(str, range(20_000)), "v"))
+        finally:
+            node.send_signal(signal.SIGCONT)
+        assert within(time.monotonic() - start, 4)
 
 
 @pytest.mark.extended
