@@ -191,11 +191,16 @@ export class Connection {
     if (++this.silentTicks > SILENT_TICKS + chunks * this.ticksPerChunk) {
       this.close("The node does not respond.");
     } else if (this.isOpen && this.silentTicks === PING_TICKS) {
-      const ping = new Writer(Buffer.alloc(HEAD));
-      ping.end = HEAD;
-      this.seal(ping, Kind.ping, 0, 0, 0);
-      this.write(ping.buffer);
+      this.ping(1);
     }
+  }
+
+  /** The node responds to each ping, before it replies to any later operation. */
+  ping(count: number): void {
+    const ping = new Writer(Buffer.alloc(HEAD));
+    ping.end = HEAD;
+    this.seal(ping, Kind.ping, 0, 0, 0);
+    this.write(Buffer.alloc(count * HEAD, ping.buffer));
   }
 
   /** @param lastExecuted The id of the last request that the node may have executed. */

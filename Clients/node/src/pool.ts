@@ -27,6 +27,8 @@ const OPERATIONS_BEFORE_ROUTING = 8;
 const MAX_RETIRED = 4;
 const IDLE_TICKS = 30_000 / TICK;
 const PROBE_TICKS = 3;
+/** The pings before a connection's first probe: 12 KiB in each direction, which is more than a jumbo frame. */
+const PATH_PINGS = 512;
 const MOVED = "The client moved to another node.";
 
 export interface PoolSettings extends ConnectionSettings {
@@ -166,7 +168,7 @@ export class Pool implements ConnectionListener {
 
   private replaceHome(old: Connection | undefined): void {
     const others = this.active().filter((connection) => connection !== old);
-    const since = old?.health.cutOffSince ?? -1;
+    const since = old?.health.cutOffSince ?? 0;
     const next = others.find(({ health }) => !health.isCutOff && health.confirmedAt >= since);
     if (next) this.adopt(next);
     else if (old) others.forEach((other) => this.probe(other));
@@ -282,8 +284,10 @@ export class Pool implements ConnectionListener {
       if (isDuplicate) return this.retire(connection);
       if (!this.home) return this.adopt(connection);
     }
-    if (this.home) this.probe(connection);
-    else this.promote(connection);
+    if (!this.home) return this.promote(connection);
+    // A path that drops large packets (an MTU black hole) would pass the probe alone, and then stall calls.
+    if (!this.home.health.isCutOff) connection.ping(PATH_PINGS);
+    this.probe(connection);
   }
 
   onReply(connection: Connection, operation: Operation, reply: Reply): void {

@@ -76,6 +76,8 @@ class Address:
         self.reason = ""
         # Whether it was slow or unavailable since its last success.
         self.is_suspect = False
+        # Whether a request has timed out since the address last passed a large check.
+        self.has_stalled = False
         # Whether a call would have used it, and when it may next be checked.
         self.is_wanted = False
         self.check_at = 0.0
@@ -110,8 +112,8 @@ class Address:
         start = self.failures % len(hosts)
         return hosts[start:] + hosts[:start]
 
-    def format(self, target: str) -> bytes:
-        return f"GET {self.prefix}{target} HTTP/1.1\r\n{self.headers}\r\n".encode()
+    def format(self, target: str, headers: str = "") -> bytes:
+        return f"GET {self.prefix}{target} HTTP/1.1\r\n{self.headers}{headers}\r\n".encode()
 
 
 class Cluster:
@@ -197,7 +199,17 @@ class Cluster:
             listener()
         self._emit("cluster_change", address, self.id or "")
 
+    def needs_large_check(self, address: Address) -> bool:
+        """A path that drops large packets (an MTU black hole) stalls calls, but lets small requests through.
+
+        So after a timeout, those do not count as a success, unless no other address works.
+        """
+        return address.has_stalled and any(
+            other.is_connected for other in self.configured + self.learned if other is not address)
+
     def succeed(self, address: Address, now: float) -> None:
+        if self.needs_large_check(address):
+            return
         address.succeeded_at, address.is_suspect = now, False
         if address.failures or not address.is_connected:
             address.failures = 0
@@ -213,9 +225,12 @@ class Cluster:
         now = monotonic()
         # An HTTP proxy that has served other requests meanwhile works, and so do its other connections.
         is_served = address.is_http_proxy and address.succeeded_at > began
-        if reason == TIMED_OUT and (is_served or now < began + PROOF_OF_FAILURE):
-            address.is_suspect |= address.succeeded_at < began
-            return
+        if reason == TIMED_OUT:
+            if is_served:
+                return
+            address.is_suspect = address.has_stalled = True
+            if now < began + PROOF_OF_FAILURE:
+                return
         logger.info("Connection to %s failed: %s", address.name, reason)
         address.failures += weight
         address.failed_at, address.reason, address.is_suspect = now, reason, True

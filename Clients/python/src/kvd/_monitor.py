@@ -28,6 +28,8 @@ VIEW_INTERVAL = 10.0
 RESPREADS = 3
 # Calls that may connect at once. One is not enough, since a signal handler can interrupt it to make another.
 CONNECTING_CALLS = 2
+# Makes a request larger than a jumbo frame. Proxies commonly limit each header field to 8 KiB.
+PADDING = f"Padding: {'x' * 5000}\r\n" * 2
 
 
 def _parse(response: Response, member: str) -> dict[str, Any] | None:
@@ -156,9 +158,9 @@ class Monitor:
             # That leaves a connection for calls whose timeout is too short to open one.
             self.run(monotonic())
 
-    def _get(self, address: Address, target: str, deadline: float) -> Op[Response | Failure]:
+    def _get(self, address: Address, target: str, deadline: float, headers: str = "") -> Op[Response | Failure]:
         result: Response | Failure = yield Request(
-            address, address.format(target), "check", False, address.connect_timeout, deadline)
+            address, address.format(target, headers), "check", False, address.connect_timeout, deadline)
         if isinstance(result, Failure):
             address.reason = address.reason if address.failures else result.reason
             self.suspect(address)
@@ -168,6 +170,13 @@ class Monitor:
         """Returns whether the address works."""
         cluster, began = self._cluster, monotonic()
         result = yield from self._get(address, "/health", began + 3 * address.connect_timeout)
+        if isinstance(result, Response) and result.status < 500 and cluster.needs_large_check(address):
+            # The ring is requested only because it is a large response.
+            large = yield from self._get(address, "/v1/ring", monotonic() + VIEW_INTERVAL, PADDING)
+            if isinstance(large, Failure):
+                result = large
+            else:
+                address.has_stalled = False
         if isinstance(result, Failure):
             address.down_at = monotonic()
             return False
