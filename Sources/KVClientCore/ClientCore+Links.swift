@@ -15,6 +15,8 @@ extension ClientCore {
   /// Milliseconds that a node keeps the question for another ring, and between two questions.
   private static var ringPatience: UInt32 { 60_000 }
   private static var ringInterval: UInt64 { 100 }
+  /// Pings that test a path: 12 KiB in each direction, which is more than a jumbo frame.
+  private static var pathPings: Int { 512 }
   /// The question's tag, which no caller has.
   private static var ringTag: ClientConnection.Tag { .max }
 
@@ -82,6 +84,7 @@ extension ClientCore {
   package mutating func receive(_ number: Int, _ bytes: UnsafeRawBufferPointer, now: UInt64) {
     guard var link = place(number) else { return }
     links[link].hasProgress = true
+    if links[link].unprovenBytes > 0 { prove(link, bytes: bytes.count) }
     var events: [ClientConnection.Event] = []
     swap(&events, &received)
     defer { swap(&events, &received) }
@@ -139,7 +142,13 @@ extension ClientCore {
     links[link].node = greeting.sender
     if ring.cutOff.contains(greeting.sender) { links[link].health.noteResult(isCutOff: true, now: now) }
     if let place = places.firstIndex(where: { $0.address == links[link].address }) {
-      places[place].failures = 0
+      if places[place].failures > 0, links.indices.contains(where: { $0 != link && links[$0].isUsable }) {
+        // A path that drops large packets (an MTU black hole) lets the greeting through, and then stalls operations.
+        links[link].unprovenBytes = Self.pathPings * FrameLayout.headCount
+        for _ in 0..<Self.pathPings { links[link].connection.ping() }
+      } else {
+        places[place].failures = 0
+      }
       places[place].node = greeting.sender
     }
     lastFailure = nil
@@ -151,6 +160,15 @@ extension ClientCore {
     }
     // It takes over from a direct connection to the same node.
     if wasSpare, links.count(where: { $0.node == greeting.sender }) > 1 { links.insert(links.remove(at: link), at: 0) }
+    reconnect()
+  }
+
+  /// Counts bytes that a connection has received while its path is tested, and uses it once there are enough.
+  private mutating func prove(_ link: Int, bytes: Int) {
+    let missing: Int = max(0, links[link].unprovenBytes - bytes)
+    links[link].unprovenBytes = missing
+    guard missing == 0 else { return }
+    if let place = places.firstIndex(where: { $0.address == links[link].address }) { places[place].failures = 0 }
     reconnect()
   }
 
@@ -347,7 +365,7 @@ extension ClientCore {
   private func answerEnd(_ link: Int) -> UInt64 {
     if let pinged = links[link].pinged { return pinged + Self.silentTime }
     let heard = links[link].heard
-    if links[link].connection.urgent > 0 { return heard + Self.quietTime }
+    if links[link].connection.urgent > 0 || links[link].unprovenBytes > 0 { return heard + Self.quietTime }
     let isAwaited = links[link].callerPending > 0 || links[link].health.sentAt != nil
     return heard + (isAwaited ? Self.patientTime : Self.idleTime)
   }

@@ -31,11 +31,13 @@ struct ClientLink: Sendable {
   var isSpare: Bool = false
   /// Probes and requests for the ring that have no reply yet.
   var ownPending: Int = 0
+  /// Bytes that must still arrive to show that the path carries large packets.
+  var unprovenBytes: Int = 0
 
   /// The other operations without a reply.
   var callerPending: Int { connection.pending - ownPending }
-  /// Whether it is open, and its node is not known to be cut off.
-  var isUsable: Bool { connection.isOpen && !health.isCutOff }
+  /// Whether it is open, its path is not in doubt, and its node is not known to be cut off.
+  var isUsable: Bool { connection.isOpen && unprovenBytes == 0 && !health.isCutOff }
 
   /// Whether it is below its limit for waiting writes.
   var takesWaitingWrite: Bool { connection.pending - connection.urgent < ClientCore.maximumWaitingWrites }
