@@ -210,7 +210,7 @@ class Cluster:
     def succeed(self, address: Address, now: float) -> None:
         if self.needs_large_check(address):
             return
-        address.succeeded_at, address.is_suspect = now, False
+        address.succeeded_at, address.is_suspect, address.has_stalled = now, False, False
         if address.failures or not address.is_connected:
             address.failures = 0
             self._choose()
