@@ -319,6 +319,7 @@ def reply(number, results, seed):
     return frames.frame(frames.REPLY, number, b"".join(results), seed, len(results))
 
 
+@pytest.mark.extended
 class TestBinary:
     @pytest.mark.parametrize("answer", ["none", "ack", "reply"])
     @pytest.mark.parametrize("workload", ["get", "put", "mixed"])

@@ -154,6 +154,7 @@ class TestPipelining:
         assert node.resident_bytes() - before < 64 * MIB
 
 
+@pytest.mark.extended
 class TestSlowClients:
     @pytest.fixture
     def impatient(self, start):

@@ -11,6 +11,7 @@ from http1 import request
 from node import until
 from pipelines import fill, get_all, metric, put_all, statuses
 
+pytestmark = pytest.mark.extended
 HOSTS = 5
 
 
@@ -36,7 +37,6 @@ def last_node_absent(cluster, nodes):
     assert metric(absent, "kvd_keys") == metric(nodes[0], "kvd_keys")
 
 
-@pytest.mark.extended
 def test_overwrites_succeed_while_the_copies_of_a_dead_node_do_not_fit(cluster):
     nodes, value = start_small(cluster), bytes(3000)
     stored = fill(nodes[0], "/", value)
@@ -52,7 +52,6 @@ def test_overwrites_succeed_while_the_copies_of_a_dead_node_do_not_fit(cluster):
     assert 507 not in seen and set(put_all(nodes[0], stored, value)) == {200}
 
 
-@pytest.mark.extended
 def test_a_node_rejoins_a_cluster_that_is_in_its_overdraft(cluster):
     hosts = cluster.network.hosts[:3]
     nodes = cluster.start(hosts, memory="32MiB")
@@ -64,7 +63,6 @@ def test_a_node_rejoins_a_cluster_that_is_in_its_overdraft(cluster):
     until(lambda: cluster.status(node) and metric(node, "kvd_keys") == len(stored), "all keys are copied", 60)
 
 
-@pytest.mark.extended
 def test_a_node_in_its_overdraft_catches_up_with_overwrites_and_deletes(cluster):
     nodes = cluster.start(cluster.network.hosts[:3], memory="32MiB")
     cluster.until_in_step(nodes)
@@ -75,7 +73,6 @@ def test_a_node_in_its_overdraft_catches_up_with_overwrites_and_deletes(cluster)
         assert {nodes[0].call("DELETE", path).status for path in stored[-100:]} == {204}
 
 
-@pytest.mark.extended
 def test_a_full_node_catches_up_when_deletes_follow_new_data(cluster):
     nodes = cluster.start(cluster.network.hosts[:3], "--cores", "1", memory="64MiB")
     cluster.until_in_step(nodes)
@@ -91,7 +88,6 @@ def test_a_full_node_catches_up_when_deletes_follow_new_data(cluster):
         fill(nodes[0], "/last", bytes(2000))
 
 
-@pytest.mark.extended
 def test_large_values_can_be_overwritten_in_a_full_cluster(cluster):
     nodes = cluster.start(cluster.network.hosts[:3], "--cores", "1", memory="64MiB")
     cluster.until_in_step(nodes)
@@ -128,7 +124,6 @@ def write_twice_over_frames(node, key, value):
         return [client.results(number, 1)[0].status for number in numbers]
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("write_twice, size, cores, shards", [
     (write_twice_over_http, 1 << 20, 1, 1), (write_twice_over_http, 3 << 20, 1, 1),
     (write_twice_over_http, 1 << 20, 2, 1), (write_twice_over_http, 600_000, 2, 2),
@@ -149,7 +144,6 @@ def test_a_burst_into_a_small_cache_waits_and_keeps_its_order(cluster, write_twi
     assert {tuple(each) for each in seen[1::2]} <= {(201, 200), (201, 201)}
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("clients", [1, 60])
 def test_chunked_uploads_wait_for_eviction(cluster, clients):
     nodes, chunks = start_small(cluster, "--evict", "lru"), b"10000\r\n%b\r\n" % bytes(65536) * 40 + b"0\r\n\r\n"

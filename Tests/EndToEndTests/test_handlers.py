@@ -139,6 +139,7 @@ def test_the_fallback_gets_the_types_that_have_no_worker(nodes):
     assert ask("POST", address, "/v1/maps/other/k?send=greet", b"")[0] == 503
 
 
+@pytest.mark.extended
 def test_swift_programs_serve_requests_beside_others(programs, nodes, workers):
     program = programs / "client-checks"
     addresses = ",".join("{}:{}".format(*node.peer_address) for node in nodes)

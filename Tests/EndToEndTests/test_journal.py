@@ -53,6 +53,7 @@ def test_data_and_revisions_survive_restarts(site, count, end):
     assert not site.files(0)
 
 
+@pytest.mark.extended
 def test_an_orderly_restart_with_large_journals_is_not_reported_as_a_loss(site):
     """While the journals are scanned, the new cluster assigns its empty partitions. No copy is outdated by that."""
     nodes = start(site, 0, 1, 2)
@@ -66,6 +67,7 @@ def test_an_orderly_restart_with_large_journals_is_not_reported_as_a_loss(site):
     assert values(nodes[0]) == {"v"}
 
 
+@pytest.mark.extended
 def test_a_crashed_majority_returns_at_other_addresses(site):
     nodes = start(site, *range(5), arguments=("--expect", "5"))
     write(nodes[0], "v")
@@ -98,6 +100,7 @@ def test_a_node_returns_without_its_list_of_segments(site, content):
     assert any(event.get("file") == str(path) for event in node.events)
 
 
+@pytest.mark.extended
 def test_a_full_cache_accepts_writes_right_after_a_restart(site):
     options = {"memory": "48MiB", "arguments": ["--evict", "lru"]}
     node, = start(site, 0, **options)
@@ -117,6 +120,7 @@ def test_sigkill_after_sigterm_loses_no_write_of_a_node_with_the_only_copies(sit
     assert values(start(site, 0)[0], 500) == {"last"}
 
 
+@pytest.mark.extended
 def test_a_harmless_crash_of_a_majority_sets_no_file_aside(site):
     nodes = site.start(0, 1, 2, every="1s")
     write(nodes[0], "v")
@@ -196,6 +200,7 @@ def test_journals_are_restored_into_the_unwritten_cluster_of_a_node_that_lost_it
     until(lambda: is_serving(blank) and values(blank) == {"v"}, "the data is back", 20)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_absent", [False, True])
 def test_a_cluster_returns_without_one_of_its_disks(site, is_absent):
     nodes = start(site, 0, 1, 2, arguments=("--expect", "3"))
@@ -205,6 +210,7 @@ def test_a_cluster_returns_without_one_of_its_disks(site, is_absent):
     assert values(start(site, *range(2 if is_absent else 3))[-1]) == {"victim"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("role", ["goose", "duck"])
 def test_a_node_that_was_paused_while_the_others_restarted_joins_them(site, role):
     nodes = start(site, 0, 1, 2, arguments=("--expect", "3"))
@@ -222,6 +228,7 @@ def test_a_node_that_was_paused_while_the_others_restarted_joins_them(site, role
     assert [event for node in others for event in node.events if event.get("type") == "RIVAL"] == []
 
 
+@pytest.mark.extended
 def test_two_of_three_expected_nodes_return_and_need_each_other(site):
     nodes = start(site, 0, 1, 2, arguments=("--expect", "3"))
     write(nodes[0], "v")

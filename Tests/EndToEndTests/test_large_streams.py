@@ -13,6 +13,7 @@ from http1 import request
 from node import until
 from streams import nodes
 
+pytestmark = pytest.mark.extended
 MIB = 1 << 20
 VALUES = {
     "binary": lambda: random.Random(1).randbytes(6 * MIB),

@@ -11,6 +11,7 @@ from http1 import request
 from node import until
 from pipelines import get_all, statuses
 
+pytestmark = pytest.mark.extended
 BOUND = int(1.15 * (128 << 20)) + (64 << 20)
 
 
@@ -37,7 +38,7 @@ def peak_with_stalled_clients(node, count, data):
     pytest.param(8, 4000, request("GET", "/k", None, {"Padding": "p" * 30_000})[:-100], id="incomplete heads"),
     pytest.param(8, 6000, request("GET", f"/{'k' * 8000}?wait=30s"), id="long polls"),
     pytest.param(8, 3000, request("GET", f"/{'k' * 8000}?wait=30s") * 10, id="pipelined long polls"),
-    pytest.param(8, 2000, request("GET", "/v1/watch"), id="watchers", marks=pytest.mark.extended)])
+    pytest.param(8, 2000, request("GET", "/v1/watch"), id="watchers")])
 def test_many_stalled_clients_stay_within_the_bound(start, cores, count, data):
     assert peak_with_stalled_clients(full_node(start, cores), count, data) < BOUND
 
@@ -59,7 +60,6 @@ def test_watchers_that_wait_for_the_node_are_not_disconnected(start):
         assert peak_bytes(node) < BOUND
 
 
-@pytest.mark.extended
 def test_one_message_for_many_long_polls_stays_within_the_bound(start):
     node = full_node(start, 8)
     assert node.call("DELETE", "/v1/maps/m/large").status == 204, "space for the message"
@@ -72,7 +72,6 @@ def test_one_message_for_many_long_polls_stays_within_the_bound(start):
         assert peak_bytes(node) < BOUND
 
 
-@pytest.mark.extended
 def test_a_node_that_is_full_of_small_logs_stays_within_the_bound(start):
     node = start("--cores", "2", memory="256MiB")
     for first in range(0, 1_000_000, 1000):

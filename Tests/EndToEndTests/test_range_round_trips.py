@@ -7,6 +7,7 @@ from listing import pages
 from maps import call, configure, count, settled_nodes, store
 from pipelines import metric
 
+pytestmark = pytest.mark.extended
 ROUND_TRIPS = 3
 SCORES = {f"k{number:04}": number for number in range(3000)}
 

@@ -26,6 +26,7 @@ def has_logged(node, text):
     return any(text in event["message"] for event in node.events)
 
 
+@pytest.mark.extended
 def test_a_minority_of_a_stopped_cluster_waits_and_a_majority_keeps_the_revisions(site):
     nodes = site.start(0, 1, 2, arguments=THREE)
     revision = nodes[0].call("PUT", "/lock?sync=true", b"v").header("etag")

@@ -8,6 +8,7 @@ import pytest
 
 from node import until
 
+pytestmark = pytest.mark.extended
 MIB = 1 << 20
 MEMORY = 128 * MIB
 
@@ -55,7 +56,6 @@ def test_the_other_cores_keep_some_room_when_one_has_filled_the_node(node):
     assert sum(node.call("PUT", f"/k{number}", b"v").status == 201 for number in range(400)) > 150
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("is_busy", [False, True], ids=["at rest", "under load"])
 def test_one_core_gets_the_memory_that_the_others_have_freed(node, is_busy):
     count = fill(node, "PUT", "/k{}", 4000)

@@ -16,6 +16,7 @@ import snapshots
 from node import until
 from streams import Follower, nodes
 
+pytestmark = pytest.mark.extended
 # The last one leaves room for an edit.
 SIZES = (100, 4000, 5000, 20_000, 70_000, 300_000, (1 << 20) - 100)
 # What a record has before its value, short and long: a key and a content type.
@@ -75,7 +76,6 @@ def test_reading(all):
         assert result["value"].encode() == written[0]
 
 
-@pytest.mark.extended
 def test_touching(all):
     for node, path, everywhere, written in stored(all):
         assert shown(node.call("GET", f"{path}?touch=1h")) == written

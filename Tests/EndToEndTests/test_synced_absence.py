@@ -63,6 +63,7 @@ def test_a_deletion_in_a_synced_map_is_synced(site, size):
     assert {get(node, f"{MAP}/{key}") for key in KEYS} == {404}
 
 
+@pytest.mark.extended
 @each_size
 @pytest.mark.parametrize(("method", "path", "body", "status"), [
     ("DELETE", MAP, None, 200), ("PUT", MAP, '{"ttl":"2h"}', 200), ("DELETE", "/v1/logs/l", None, 404),

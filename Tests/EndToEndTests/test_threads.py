@@ -100,6 +100,7 @@ def test_only_busy_connections_move_to_the_shards(start):
             assert metrics(connection)["kvd_connection_moves_total"] == 2
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("before", [
     [], [request("POST", "/v1/maps/m/k?send=t&answer=none", b"1")],
     [request("GET", "/key?wait=200ms"), request("POST", "/v1/batch", b'[{"op":"get","key":"key"}]')],

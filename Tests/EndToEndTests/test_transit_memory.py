@@ -12,6 +12,7 @@ from http1 import request
 from node import until
 from pipelines import get_all, metric, put_all, statuses
 
+pytestmark = pytest.mark.extended
 HOSTS = 3
 READS = [frames.operation(frames.GET, b"%d" % (number % 100)) for number in range(4000)]
 WRITES = [frames.operation(frames.PUT, b"%d" % number, bytes(2500)) for number in range(90)]
@@ -40,7 +41,6 @@ def test_stalled_binary_clients_stay_within_the_headroom(start, cores, count, da
         assert peak_bytes(node) - before < HEADROOM
 
 
-@pytest.mark.extended
 def test_frames_that_wait_for_memory_are_all_executed(start):
     def run(_):
         with node.frames() as client:
@@ -110,7 +110,6 @@ def test_stalled_watchers_do_not_keep_a_cache_from_storing(start):
         until(holds_all, "the values fit", 20, every=0.5)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("target, headers", [
     ("/value?touch=1h", {}), ("/value?read=linearizable", {"Range": "bytes=1-"})], ids=["touch", "range"])
 def test_copied_results_stay_within_the_headroom(cluster, target, headers):
@@ -133,7 +132,6 @@ def test_copies_of_cached_values_follow_the_memory(cluster):
     assert 0 < metric(nodes[0], 'kvd_memory_bytes{kind="cached_copies"}') <= 7 << 20
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("cores", [1, 4])
 def test_uploads_that_together_exceed_a_cache_take_turns(start, cores):
     node, value = start("--cores", str(cores), "--shards", "1", "--evict", "lru", memory="128MiB"), bytes(24 << 20)
