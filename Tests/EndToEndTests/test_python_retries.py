@@ -117,8 +117,11 @@ def test_writes_that_wait_have_ordinary_keys(connect, kv, proxy, space):
     values = connect(proxy.address).map(space)
     values.send("k", "t")
     values.send("k", "t", answer="ack")
-    values.lock("door").acquire()
-    assert not session_keys(proxy) and b"".join(proxy.requests).count(b"Idempotency-Key") >= 3
+    assert not session_keys(proxy)
+    with kv.map(space).lock("door"):
+        assert not values.lock("door").acquire(timeout=0.2)
+    # Only the first attempt, which does not wait, has a session key.
+    assert len(session_keys(proxy)) == 1 and b"".join(proxy.requests).count(b"Idempotency-Key") >= 4
 
 
 def test_a_forked_child_has_its_own_session(proxy, space):
