@@ -177,7 +177,7 @@ def beyond_grammar(case, response):
 # Whoever watches a map is answered for ever.
 @SCHEMA.exclude(path="/v1/watch").parametrize()
 @settings(
-    max_examples=40 if suite.is_full else 15, deadline=None, derandomize=True, database=None,
+    max_examples=40 if suite.is_full else 10, deadline=None, derandomize=True, database=None,
     phases=[Phase.explicit, Phase.generate, Phase.shrink],
     suppress_health_check=list(HealthCheck))
 def test_answers_are_as_documented(case, shared_node, session):

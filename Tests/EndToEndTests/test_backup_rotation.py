@@ -13,6 +13,7 @@ def newest(site, number):
     return snapshots.read(site.files(number)[-1].read_bytes())
 
 
+@pytest.mark.extended
 def test_unchanged_data_does_not_push_out_older_backups(site):
     node, = site.start(0, every="1s")
     put(node, "/large?ttl=1h", b"x" * (2 << 20))
@@ -49,6 +50,7 @@ def test_each_kind_of_change_is_saved_and_the_number_of_backups_can_be_set(site)
     assert len(site.files(0)) == 3
 
 
+@pytest.mark.extended
 def test_a_keeper_notices_changes_of_partitions_that_it_does_not_hold(site):
     nodes = site.start(0, 1, every="1s", arguments=("--replicas", "1", "--expect", "2"))
     for value in b"old", b"new":

@@ -365,6 +365,7 @@ def test_snapshots_do_not_depend_on_the_tokens_of_clients(site):
     assert node.call("GET", "/v1/snapshot", None, bearer).status == 403
 
 
+@pytest.mark.extended
 def test_a_stop_does_not_wait_for_a_node_that_has_crashed(site):
     nodes = site.start(0, 1, 2, limits={"evictAfter": 600_000})
     put(nodes[0], "/k?w=all", b"v")

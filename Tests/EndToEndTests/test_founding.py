@@ -112,6 +112,7 @@ class TestNames:
         cluster.until_one(nodes, seconds=60)
         assert len({event["cluster"] for node in nodes for event in node.events_named("founded a cluster")}) == 1
 
+    @pytest.mark.extended
     def test_a_minority_of_the_listed_nodes_founds_none(self, cluster, names):
         hosts = cluster.network.hosts[:3]
         names.names[SERVICE] = [host.address for host in hosts]

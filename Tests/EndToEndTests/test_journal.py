@@ -153,6 +153,7 @@ def test_a_node_that_lost_its_disk_and_started_first_does_not_replace_the_data(s
     until(lambda: is_serving(nodes[0]) and values(nodes[0]) == {"v"}, "the data is back", 20)
 
 
+@pytest.mark.extended
 def test_a_journal_that_was_set_aside_can_be_brought_back(site):
     node, = start(site, 0)
     write(node, "v")
@@ -188,6 +189,7 @@ def test_a_damaged_journal_is_used_only_on_request(site):
     until(lambda: site.files(0, "journal-*.before-loss"), "the files are set aside")
 
 
+@pytest.mark.extended
 def test_journals_are_restored_into_the_unwritten_cluster_of_a_node_that_lost_its_disk(site):
     nodes = start(site, 0, 1, 2)
     write(nodes[0], "v")

@@ -84,6 +84,7 @@ def allow(seconds, condition):
     until(lambda: condition() or time.monotonic() > deadline, "the fault ends", 2 * seconds, every=0.1)
 
 
+@pytest.mark.extended
 def test_copies_outside_the_synced_set_survive_a_crash_of_its_last_member(cluster):
     nodes, keys = found(cluster)
     leader, blocked, paused = roles = Roles.of(nodes, cluster.goose())

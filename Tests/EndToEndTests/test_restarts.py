@@ -39,6 +39,7 @@ def test_a_minority_of_a_stopped_cluster_waits_and_a_majority_keeps_the_revision
     assert restored(second)["final"]
 
 
+@pytest.mark.extended
 def test_a_pause_does_not_shorten_the_wait_for_a_late_member(site):
     nodes = site.start(0, 1, 2)
     put(nodes[0], "/k?sync=true", b"v")

@@ -155,6 +155,7 @@ def test_an_empty_node_waits_for_one_that_opens_its_directory(site):
     assert get(empty, "/k") == b"v"
 
 
+@pytest.mark.extended
 def test_a_crash_just_after_a_snapshot_sets_nothing_aside(site):
     node, = site.start(0, every="1s")
     put(node, "/k", b"0")

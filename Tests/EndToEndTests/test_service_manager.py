@@ -53,6 +53,7 @@ def test_the_status_says_what_a_node_waits_for(start, manager):
     assert EXTENSION not in manager.until("STATUS=Running")
 
 
+@pytest.mark.extended
 def test_a_handover_extends_the_timeout_while_it_progresses(start, manager):
     options = ["--cluster", own_cluster(), "--replicas", "1", "--cores", "1"]
     node = start(*options, environment=manager.environment, limits={"catchUpRate": 1 << 20})

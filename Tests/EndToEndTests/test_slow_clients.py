@@ -32,6 +32,7 @@ def test_a_slow_reader_outlasts_the_send_timeout(cluster, slow_host):
         assert len(connection.call("GET", "/large").body) == 2 * MIB
 
 
+@pytest.mark.extended
 def test_a_slow_download_outlasts_the_shutdown_timeout(cluster, slow_host):
     [node] = cluster.start(cluster.network.hosts[:1], limits={"shutdownTimeout": 2000})
     assert node.call("PUT", "/large", b"v" * (2 * MIB)).status == 201

@@ -40,6 +40,7 @@ def test_a_torn_tail_and_a_torn_record_of_the_length_are_no_damage(site):
     assert get(site.start(0, every="off")[0], "/k") == b"victim"
 
 
+@pytest.mark.extended
 def test_a_late_journal_with_slightly_later_writes_is_kept(site):
     nodes = site.start(0, 1, 2, every="off")
     put(nodes[0], "/k?sync=true&w=all", b"first")

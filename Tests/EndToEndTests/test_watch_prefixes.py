@@ -6,6 +6,8 @@ import random
 from contextlib import ExitStack
 from pathlib import Path
 
+import pytest
+
 from node import until
 from streams import Events, Follower, contents, nodes
 
@@ -32,6 +34,7 @@ def test_prefixes_share_their_long_polls(start):
         assert 1 <= sum(float(line.split()[-1]) for line in lines if line.startswith("kvd_answers_waiting")) <= 2
 
 
+@pytest.mark.extended
 def test_histories_of_many_prefixes_stay_within_the_memory_bound(start):
     node = start("--cores", "1", memory="32MiB")
     assert node.call("PUT", "/v1/maps/default", '{"history":"1MiB"}').status == 200
@@ -45,6 +48,7 @@ def test_histories_of_many_prefixes_stay_within_the_memory_bound(start):
         assert peak / 1024 < 1.15 * 32 + 64
 
 
+@pytest.mark.extended
 def test_deletions_of_other_keys_do_not_reset_quiet_prefixes(start):
     node = start("--cores", "1", memory="32MiB")
     # A log that was empty at the watcher's position is never reset.
