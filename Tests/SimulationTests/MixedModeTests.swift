@@ -17,7 +17,7 @@ import struct Engine.Core
 
   static let otherCatchers: [Violation.Invariant] = [
     .returnsMemory, .completeListings, .deliversMessages, .oneWorkerAtATime, .mutualExclusion, .appliesOnce,
-    .freesDeletedData,
+    .freesDeletedData, .ignoresLateDeletions,
   ]
 
   @Test(

@@ -24,7 +24,7 @@
     "forgetsRevision": 3,
     "forgetsSent": 2,
     "forgetsSlowLinks, two slow nodes": 1,
-    "forgetsWrites": 36,
+    "forgetsWrites": 15,
     "foundsBesideData": 5,
     "foundsBesides": 1,
     "foundsInMinority": 1,
