@@ -60,7 +60,10 @@ extension KVClient {
     guard case .success(let reply) = await patientCall(withdrawal.put, wait: .zero) else { return false }
     if !reply.isFailure { try? await undo(reply) }
     guard !reply.isFailure || reply.status == 412 else { return false }
-    _ = await patientCall(withdrawal.lastAttempt, wait: .zero)
+    // The in-memory client saves no results, so it may grant this attempt.
+    if case .success(let last) = await patientCall(withdrawal.lastAttempt, wait: .zero), !last.isFailure {
+      try? await undo(last)
+    }
     return true
   }
 
