@@ -233,7 +233,9 @@ def test_after_a_crash_the_newest_snapshot_wins_although_its_node_is_late(site):
     until(lambda: any(f"may be on n{late}:" in awaited(node) for node in early), "one names the missing keeper")
     node, = site.start(late)
     assert get(node, "/k") == b"new" and restored(node) == {"time": time, "final": False, "complete": True}
-    until(lambda: any("later writes are lost" in event["message"] for event in node.events), "the log says so")
+    # Any node that has the newest snapshot may restore it.
+    until(lambda: any("later writes are lost" in event["message"] for each in (node, *early) for event in each.events),
+          "the log says so")
     assert f"\nkvd_restored_loss_timestamp_seconds {time // 1000}\n" in node.call("GET", "/metrics").body.decode()
 
 
