@@ -268,7 +268,7 @@ def test_different_histories(operator, machines):
     n1, n2, _ = machines
     (compare, keep), (warning, printed) = commands("Different histories"), output("Different histories")
     split(operator, machines)
-    n1.until_prints("kvd set extra kept --sync && echo saved", "saved")
+    n1.until_prints("kvd set side minority --sync && kvd set extra kept --sync && echo saved", "saved")
     for machine in machines:
         machine.crash()
     operator.network.heal()
