@@ -80,14 +80,15 @@ final class DeletionTask: RangeClient {
 
   func resume(_ context: inout some TaskHost) {
     if let reader { return handle(reader.resume(self, &context), &context) }
-    guard failure == nil, !isDuplicate, !isClosingFence else { return finish(&context) }
+    guard failure == nil, !isClosingFence else { return finish(&context) }
+    // The other attempt may not have closed the fence on a majority yet.
+    guard !isDuplicate else { return closeFence(&context) }
     guard offset == page.records.count else { return deleteKeys(&context) }
     relistings = isPageOutdated ? relistings + 1 : 0
     if exchange(&isPageOutdated, with: false) { (request, listed) = beforePage }
     guard request.step < steps.count, listed < request.limit else {
       if barrier?.isSubmitted == false { return submitBarrier(&context) }
-      isClosingFence = true
-      return submitFence(&context)
+      return closeFence(&context)
     }
     beforePage = (request, listed)
     do { try begin(steps[request.step], &context) } catch {
@@ -102,8 +103,8 @@ final class DeletionTask: RangeClient {
     }
     switch (element, result.status) {
     case (Self.fenceElement, _) where RetryFence.state(result) == .closed: isDuplicate = true
-    case (Self.fenceElement, .conditionFailed), (Self.barrierElement, .conditionFailed), (Self.writeElement, .notFound):
-      break
+    case (Self.fenceElement, _) where RetryFence.state(result) == .open: break
+    case (Self.barrierElement, .conditionFailed), (Self.writeElement, .notFound): break
     case (Self.writeElement, .conditionFailed) where isConditional: isPageOutdated = true
     case (_, .noContent): deleted += 1
     default: if result.status.isError, failure == nil { failure = SavedFailure(result) }
@@ -113,12 +114,17 @@ final class DeletionTask: RangeClient {
 
   private var isConditional: Bool { request.fence != nil && relistings < Self.maximumRelistings }
 
+  private func closeFence(_ context: inout some TaskHost) {
+    isClosingFence = true
+    submitFence(&context)
+  }
+
   /// Resumes the task once the fence, if any, has answered.
   private func submitFence(_ context: inout some TaskHost) {
     guard let fence: RetryFence = request.fence else { return context.tasks.wake(id) }
     pending += 1
     let target: ReplyTarget = target(element: Self.fenceElement, &context)
-    if let result: OperationResult = fence.submit(closes: isClosingFence, replyTo: target, &context) {
+    if let result: OperationResult = fence.submit(closes: isClosingFence, isDurable: true, replyTo: target, &context) {
       receive(result, element: Self.fenceElement, &context)
     }
   }

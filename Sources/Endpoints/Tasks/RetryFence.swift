@@ -5,8 +5,8 @@ import Wire
 
 /// Stops late duplicates of a request that has an idempotency key, but no single partition that could save its result.
 ///
-/// The fence is a session of its own at the owner of one partition, and its operations are deletions whose conditions
-/// contradict each other. An attempt that has finished closes it by raising the session's floor. An attempt reads
+/// The fence is a session of its own at the owner of one partition, and its operations are deletions of an absent key.
+/// An attempt that has finished closes it by raising the session's floor. An attempt reads
 /// what it will change, then checks the fence, and makes its changes conditional on what it has read. So however long
 /// it was paused, it changes nothing that was written after another attempt has finished.
 struct RetryFence {
@@ -47,12 +47,19 @@ struct RetryFence {
   }
 
   /// Checks or closes the fence. Returns the result, or nil if that goes to `target` later.
-  func submit(closes: Bool, replyTo target: ReplyTarget, _ context: inout some TaskHost) -> OperationResult? {
+  ///
+  /// - Parameter isDurable: whether to close it with a tombstone. Replicas acknowledge records, not saved results, so
+  ///   otherwise the next owner may not know that it is closed.
+  func submit(closes: Bool, isDurable: Bool = false, replyTo target: ReplyTarget, _ context: inout some TaskHost)
+    -> OperationResult?
+  {
     let number: [UInt8] = Array((closes ? "00000002" : "00000001").utf8)
     let any: UnsafeRawBufferPointer = context.turn.scratch.copy([UInt8(ascii: "*")])
-    var operation: Operation = Operation(kind: .delete, key: KeyRef(context.turn.scratch.copy(session)))
-    operation.hasOptions = true
-    (operation.options.ifMatch, operation.options.ifNoneMatch, operation.options.sync) = (any, any, .waived)
+    let map: UnsafeRawBufferPointer = UnsafeRawBufferPointer(
+      start: KeyRef.fenceMap.utf8Start, count: KeyRef.fenceMap.utf8CodeUnitCount)
+    var operation: Operation = Operation(kind: .delete, key: KeyRef(map: map, key: context.turn.scratch.copy(session)))
+    (operation.hasOptions, operation.options.sync) = (true, .waived)
+    if !closes || !isDurable { (operation.options.ifMatch, operation.options.ifNoneMatch) = (any, any) }
     operation.options.idempotencyKey = context.turn.scratch.copy(session + number + number)
     Fingerprint.assign(to: &operation)
     return withUnsafePointer(to: operation) {
@@ -63,6 +70,10 @@ struct RetryFence {
 
   /// Interprets the result of a check. After `closes`, only `unknown` means failure.
   static func state(_ result: OperationResult) -> State {
-    result.status == .conditionFailed ? .open : result.status == .keyReused ? .closed : .unknown
+    switch result.status {
+    case .conditionFailed, .noContent: .open
+    case .keyReused: .closed
+    default: .unknown
+    }
   }
 }

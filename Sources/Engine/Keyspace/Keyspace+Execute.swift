@@ -239,9 +239,10 @@ extension Keyspace {
     case .get, .put: preconditionFailure("handled by its own path")
     case .delete:
       if key.isCached, lookUp(key, shard) == nil { return OperationResult(.notFound) }
-      let revision: Revision?
+      var revision: Revision?
       do {
         revision = try shard.store.remove(key, time: shard.wall)
+        if revision == nil, key.isFence { revision = try shard.store.removeAbsent(key, time: shard.wall) }
       } catch {
         return OperationResult(Problem(error))
       }

@@ -78,6 +78,11 @@ extension KeyRef {
       || name.first == RecordLayout.groupPartMark
   }
 
+  /// The map in which a deletion leaves a tombstone even if its key is absent: see `RetryFence`.
+  package static var fenceMap: StaticString { "kvd.fences" }
+
+  var isFence: Bool { UnsafeRawBufferPointer(start: map, count: mapCount).equals(Self.fenceMap) }
+
   /// In front of the name of a map whose keys are all in one partition, which the hash of such a key heeds.
   package static var atomicMark: UInt8 { RecordLayout.atomicMark }
 

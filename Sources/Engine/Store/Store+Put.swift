@@ -231,9 +231,7 @@ extension Store {
     _ p: UnsafeMutablePointer<Partition>, _ slot: UnsafeMutablePointer<Slot>, _ record: RecordView, kind: RecordKind,
     time: UInt64
   ) throws(StoreError) -> Revision {
-    let prefix = RecordLayout.headerCount
-    let length = prefix + record.mapCount + record.keyCount
-    let room = RecordLayout.padded(length)
+    let room = RecordLayout.padded(RecordLayout.headerCount + record.mapCount + record.keyCount)
     let offset = p.pointee.nextOffset
     let isWanted = kind != .evict || notesChanges || p.pointee.tombstoneFloor != .max
     let hasRoom = isWanted && (remaining(p) >= room || openSegment(p, room: room, for: .removal))
@@ -241,17 +239,7 @@ extension Store {
     if !hasRoom && isReplicated && p.pointee.tombstoneFloor <= offset { throw .full }
     deleteSlot(p, slot)
     p.pointee.nextOffset = offset + 1
-    if hasRoom {
-      let target = p.pointee.cursor!
-      let head = RecordHead(
-        kind: kind, flags: writeFlags, epoch: Epoch(p.pointee.epoch), offset: Offset(offset), time: time)
-      head.write(to: target, length: length, mapCount: record.mapCount, keyCount: record.keyCount)
-      (target + prefix).copyMemory(from: record.map.baseAddress!, byteCount: record.mapCount + record.keyCount)
-      RecordLayout.seal(target, valueStart: length, valueHash: xxh3(nil, count: 0, seed: 0))
-      p.pointee.cursor = target + room
-      p.pointee.used &+= room
-      countTombstone(p, p.pointee.open, room: room)
-    }
+    if hasRoom { writeTombstone(p, KeyRef(record, hash: 0), kind: kind, at: offset, time: time) }
     if record.mapCount == 1 { noteRemoval(ofSettings: record, at: Offset(offset)) }
     if kind == .expire { expiredTotal += 1 }
     if kind == .evict {
@@ -261,6 +249,35 @@ extension Store {
     if !hasRoom { p.pointee.forgotten = offset }
     if notesChanges { replace(p, record, by: offset) } else { kill(p, record) }
     return Revision(partition: id(p), epoch: Epoch(p.pointee.epoch), offset: Offset(offset))
+  }
+
+  /// Leaves a tombstone for a key that has no value, so that the write has a record that replicas acknowledge.
+  mutating func removeAbsent(_ key: KeyRef, time: UInt64) throws(StoreError) -> Revision {
+    let p: UnsafeMutablePointer<Partition> = partition(key.hash)
+    let room: Int = RecordLayout.padded(RecordLayout.headerCount + key.mapCount + key.keyCount)
+    guard remaining(p) >= room || openSegment(p, room: room, for: .removal) else { throw .full }
+    let offset: UInt64 = p.pointee.nextOffset
+    p.pointee.nextOffset = offset + 1
+    writeTombstone(p, key, kind: .remove, at: offset, time: time)
+    if notesChanges { replace(p, nil, by: offset) }
+    return Revision(partition: id(p), epoch: Epoch(p.pointee.epoch), offset: Offset(offset))
+  }
+
+  /// - Precondition: the open segment has room for it.
+  @inline(__always)
+  private mutating func writeTombstone(
+    _ p: UnsafeMutablePointer<Partition>, _ key: KeyRef, kind: RecordKind, at offset: UInt64, time: UInt64
+  ) {
+    let length: Int = RecordLayout.headerCount + key.mapCount + key.keyCount
+    let (target, room): (UnsafeMutableRawPointer, Int) = (p.pointee.cursor!, RecordLayout.padded(length))
+    RecordHead(kind: kind, flags: writeFlags, epoch: Epoch(p.pointee.epoch), offset: Offset(offset), time: time)
+      .write(to: target, length: length, mapCount: key.mapCount, keyCount: key.keyCount)
+    (target + RecordLayout.headerCount).copyMemory(from: key.map, byteCount: key.mapCount)
+    (target + (length - key.keyCount)).copyMemory(from: key.key, byteCount: key.keyCount)
+    RecordLayout.seal(target, valueStart: length, valueHash: xxh3(nil, count: 0, seed: 0))
+    p.pointee.cursor = target + room
+    p.pointee.used &+= room
+    countTombstone(p, p.pointee.open, room: room)
   }
 
   /// A tombstone is dead from the start: no slot points to it.
