@@ -26,7 +26,12 @@ extension World {
     let round: Int = latest - chance.below(min(3, latest + 1))
     guard now < audit.starts[round] + DeletionAudit.duplicateWindow else { return }
     audit.duplicates += 1
-    openSession(host, [DeletionAudit.deletion(round)]) { _, _ in }
+    openSession(host, [DeletionAudit.deletion(round)]) { world, responses in
+      guard run.checksOrigin, let response: Session.Response = responses.first, response.status == 200,
+        !response.body.starts(with: #"{"deleted":0,"#.utf8)
+      else { return }
+      world.checker.violate(.ignoresLateDeletions, "a duplicate of deletion \(round) deletes keys", world.now)
+    }
   }
 
   /// Sends the current step, even if an earlier attempt is still pending.
@@ -45,7 +50,8 @@ extension World {
     openSession(host, [request]) { world, responses in
       guard (audit.round, audit.step) == (round, step), let status: Int = responses.first?.status, status < 500
       else { return }
-      if status >= 300, run.checksOrigin {
+      let mayBeEvicted: Bool = status == 404 && step == .read && world.options.eviction == .lru
+      if status >= 300, !mayBeEvicted, run.checksOrigin {
         world.checker.violate(.ignoresLateDeletions, "the \(step) of \(key) gets \(status)", world.now)
       }
       switch step {
