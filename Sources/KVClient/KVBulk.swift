@@ -39,7 +39,8 @@ extension KVMap {
     return values
   }
 
-  /// Gives several keys their values. If some can't be written, the others still are.
+  /// Gives several keys their values. If some are refused, the others are still written. After a timeout, the keys that
+  /// were not sent yet fail as unavailable.
   ///
   /// - Parameters:
   ///   - values: by key.
@@ -56,7 +57,7 @@ extension KVMap {
     _ = try await writeAll(.put, keys, encoded, terms, concern)
   }
 
-  /// Removes several keys. Returns how many of them had a value. If some can't be removed, the others still are.
+  /// Removes several keys. Returns how many of them had a value. Failures are handled as for a bulk update.
   ///
   /// - Throws: ``KVPartialError`` with what happened to each key that wasn't removed for certain.
   @discardableResult

@@ -140,10 +140,10 @@ public struct KVMessages<Message: Codable & Sendable>: AsyncSequence, Sendable {
       } catch {
         throw error.error
       }
-      let patience = Duration.milliseconds(Int(wait))
+      let pollTime: Duration = .milliseconds(wait)
       let answer = try log.client.check(
         await follows
-          ? log.client.resumingCall(operation, wait: patience) : log.client.patientCall(operation, wait: patience))
+          ? log.client.resumingCall(operation, wait: pollTime) : log.client.patientCall(operation, wait: pollTime))
       return try answer.bytes.withUnsafeBytes { bytes in
         guard let head = MessagePage(bytes) else {
           throw KVError.refused(status: answer.status, reason: answer.sentence)

@@ -6,9 +6,9 @@ import Wire
 /// Stops late duplicates of a request that has an idempotency key, but no single partition that could save its result.
 ///
 /// The fence is a session of its own at the owner of one partition, and its operations are deletions of an absent key.
-/// An attempt that has finished closes it by raising the session's floor. An attempt reads
-/// what it will change, then checks the fence, and makes its changes conditional on what it has read. So however long
-/// it was paused, it changes nothing that was written after another attempt has finished.
+/// An attempt that has finished closes it by raising the session's floor. An attempt reads what it will change, then
+/// checks the fence, and makes its changes conditional on what it has read. So however long it was paused, it
+/// changes nothing that was written after another attempt has finished.
 struct RetryFence {
   /// What the owner has answered.
   enum State { case open, closed, unknown }
