@@ -68,6 +68,36 @@ struct OwnerHandOverTests {
     #expect(owner.canReach(.majority))
   }
 
+  @Test(
+    "a hand-over waits for writes and reads that other followers have yet to confirm, but not forever",
+    arguments: [WriteConcern.all, nil], [false, true])
+  func drains(concern: WriteConcern?, isConfirmed: Bool) {
+    var owner = Owner(0, entry(), committed: .none, last: .none, now: 0)
+    owner.setFollowers([1, 2], now: 0)
+    let last = Offset(1)
+    for slot in [1, 2] as [MemberSlot] { open(&owner, slot) }
+    for place in 0..<2 { owner.didSend(place, upTo: last, now: 0) }
+    let round = owner.beginRound()
+    if let concern {
+      _ = owner.wait(concern, for: last, token: 7, last: last)
+    } else {
+      owner.readers.append(Reader(token: 7, round: round, offset: last, last: nil))
+    }
+    _ = owner.acknowledge(1, upTo: last, last: last, now: 0)
+    _ = owner.updateCommitted(last: last)
+    #expect(owner.change(around, last: last, now: 0) == nil && owner.successor == 1)
+    var answered: [UInt64] = []
+    if isConfirmed {
+      _ = owner.acknowledge(2, upTo: last, last: last, now: 1)
+      _ = owner.confirmed(round, by: 2)
+    }
+    owner.takeAnswered(last: last) { answered.append($0) }
+    owner.takeReaders(last: last) { answered.append($0) }
+    #expect(answered == (isConfirmed ? [7] : []))
+    let now = isConfirmed ? 1 : Owner.handOverPatience
+    #expect(owner.change(around, last: last, now: now) == .handOver(version: 3, to: 1))
+  }
+
   @Test("a number that is a majority of the wanted copies stays one while there is a copy more")
   func oneMore() {
     var entry = entry()

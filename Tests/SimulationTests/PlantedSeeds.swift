@@ -57,7 +57,6 @@
     "pingsEverybody": 1,
     "placesWithoutZones": 1,
     "promisesTwice": 16,
-    "refusesWaitingReads": 10,
     "relaysOn": 3,
     "repeatsBlindly": 60,
     "repeatsMessages": 3,

@@ -88,9 +88,6 @@ extension Core {
   @inline(never)
   mutating func repeatRead(_ token: WaitToken) {
     guard var read = operations.postponed.remove(token) else { return }
-    #if DEBUG
-      if shard.configuration.mutation == .refusesWaitingReads { return give(read, OperationResult(.ownerMovedRead)) }
-    #endif
     // The node that relayed it does that.
     guard let request = read.takeRequest() else { return give(read, shard.wrongOwner(read.partition)) }
     let moved = OperationResult(.ownerMovedRead)

@@ -69,11 +69,12 @@ extension Owner {
     }
     guard let successor else { return nil }
     let isThere = around.isActive(successor)
-    if isThere, held(by: successor, last: last) == last {
+    let isLate: Bool = now >= successorSince + Owner.handOverPatience
+    if isThere, held(by: successor, last: last) == last, hasAskedForSuccessor || isLate || isDrained(last: last) {
       hasAskedForSuccessor = true
       return .handOver(version: version, to: successor)
     }
-    guard !isThere || now >= successorSince + Owner.handOverPatience else { return nil }
+    guard !isThere || isLate else { return nil }
     // It is about to leave, and gets nothing more, or has fallen behind: it began its log anew, for instance. Who has
     // asked must not go on before it knows that the question is void: it asks for the same entry in a new version ★
     // (Slot.tla: `AskCancel`).
@@ -83,6 +84,14 @@ extension Owner {
     }
     self.successor = nil
     return nil
+  }
+
+  /// Whether no request waits for the followers. Stepping down would fail it.
+  private func isDrained(last: Offset) -> Bool {
+    #if DEBUG
+      if mutation == .handsOverEarly { return true }
+    #endif
+    return committed >= last && waiters.isEmpty && readers.isEmpty
   }
 
   /// Returns whether the new set now has the records that were confirmed before the resize began ★ (Slot.tla:

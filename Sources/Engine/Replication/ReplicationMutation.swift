@@ -28,8 +28,8 @@
     case relaysOn
     /// A node says that it has dropped its copy of a cached value, and hasn't.
     case keepsCopies
-    /// An owner that steps down refuses the reads that it has not confirmed yet.
-    case refusesWaitingReads
+    /// An owner hands a partition over while requests still wait for its followers.
+    case handsOverEarly
     /// A value is given ten times the life that was asked for.
     case neverExpires
     /// A value is given a tenth of the life that was asked for.
