@@ -42,6 +42,10 @@ final class MapSettingsTask: RequestTask {
   private var previousMode: MapSettings.Mode = .replicated
   /// Whether the response waits until the settings are on the disks.
   private var awaitsDisks: Bool = false
+  /// Whether this node has records. Before that, the fence must write none: `restoreIfNew` would take it for data.
+  private var isUsed: Bool = false
+  /// The element of the results that come from this node's cores.
+  private static let coreElement: Int = 1
 
   /// - Parameter sync: the client's request. A map that has or had the setting `sync` needs none.
   init(_ name: UnsafeRawBufferPointer, _ change: SettingsChange, sync: SyncMode, _ context: inout some TaskHost)
@@ -182,7 +186,7 @@ final class MapSettingsTask: RequestTask {
     phase = next
     let closes: Bool = if case .closing = next { true } else { false }
     let target: ReplyTarget = .task(id, element: 0, client: nil)
-    if let result: OperationResult = fence.submit(closes: closes, replyTo: target, &context) {
+    if let result: OperationResult = fence.submit(closes: closes, isDurable: isUsed, replyTo: target, &context) {
       receive(result, element: 0, &context)
     }
   }
@@ -222,8 +226,8 @@ final class MapSettingsTask: RequestTask {
     for link in links { requestConfirmation(over: link, &context) }
     for core in 0..<context.shard.coreCount {
       let query = CoreQuery(kind: .setMap, options: TopologyCommand.setMap(entry).encoded())
-      let result = context.ask(core, query) { _ in .task(id, element: 0, client: nil) }
-      if let result { receive(result, element: 0, &context) }
+      let result = context.ask(core, query) { _ in .task(id, element: UInt32(Self.coreElement), client: nil) }
+      if let result { receive(result, element: Self.coreElement, &context) }
     }
   }
 
@@ -241,6 +245,7 @@ final class MapSettingsTask: RequestTask {
 
   /// A node that fails to confirm is ignored: the change is committed, and it gets it with the topology.
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
+    if element == Self.coreElement, !result.value.isEmpty { isUsed = true }
     switch (phase, RetryFence.state(result)) {
     case (.confirming(let missing), _) where missing > 1: phase = .confirming(missing - 1)
     case (.confirming, _):

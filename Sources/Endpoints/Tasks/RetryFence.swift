@@ -50,7 +50,7 @@ struct RetryFence {
   ///
   /// - Parameter isDurable: whether to close it with a tombstone. Replicas acknowledge records, not saved results, so
   ///   otherwise the next owner may not know that it is closed.
-  func submit(closes: Bool, isDurable: Bool = false, replyTo target: ReplyTarget, _ context: inout some TaskHost)
+  func submit(closes: Bool, isDurable: Bool, replyTo target: ReplyTarget, _ context: inout some TaskHost)
     -> OperationResult?
   {
     let number: [UInt8] = Array((closes ? "00000002" : "00000001").utf8)

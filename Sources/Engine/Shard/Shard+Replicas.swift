@@ -41,6 +41,9 @@ extension Shard {
     return owner.isActive && owner.successor == nil
   }
 
+  /// Whether any of this core's logs was ever written.
+  var hasRecords: Bool { (0..<partitions.count).contains { store.nextOffset(of: partition($0)).previous > .none } }
+
   /// The revision of the last record in a partition's log.
   func lastRevision(in partition: PartitionID) -> Revision {
     let last = store.nextOffset(of: partition).previous

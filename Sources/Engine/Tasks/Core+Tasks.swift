@@ -67,6 +67,7 @@ extension Core {
       }
       if entry.name.withUnsafeBytes({ keyspace.maps.set($0, entry.settings) }) { noteModeChange() }
       keyspace.maps.applyPolicies(to: &shard.store)
+      if shard.hasRecords { bytes = [1] }
     case .metrics(let withDigests): bytes = sampleMetrics(withDigests: withDigests)
     case .groups(let cursor): bytes = GroupScan(from: cursor, &shard).bytes
     case .sweep: bytes = samples.sweep.sample(shard).bytes

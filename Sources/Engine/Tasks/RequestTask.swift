@@ -36,7 +36,8 @@ extension RequestTask {
 package struct CoreQuery {
   /// What is requested.
   package enum Kind {
-    /// Adopt the settings of the encoded `TopologyCommand.setMap` in `options`, unless they are older.
+    /// Adopt the settings of the encoded `TopologyCommand.setMap` in `options`, unless they are older. The result is
+    /// empty if none of the core's partitions was ever written.
     case setMap
     /// A sample for `MetricsSum`.
     case metrics(withDigests: Bool)
