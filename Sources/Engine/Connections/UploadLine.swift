@@ -27,12 +27,22 @@ struct UploadLine {
     var arrival: UInt64 { growth?.started ?? since }
   }
 
+  /// How a wait has ended.
+  fileprivate enum Outcome {
+    /// Its memory is free. More of a chunked upload may have arrived by now, which then waits again.
+    case ready
+    /// Waiting does not help, so it is stored or refused at once.
+    case abandoned
+    /// The client's own timeout has passed.
+    case expired
+  }
+
   fileprivate var waiting: ArraySlice<Upload> = []
   /// The pages of all unfinished chunked uploads, and of those that wait here.
   fileprivate var chunkedPages: Int = 0
   fileprivate var heldPages: Int = 0
-  /// The connection whose wait has just ended, and whether that was by its timeout.
-  fileprivate var resumed: (connection: ConnectionID, isLate: Bool)?
+  /// The connection whose wait has just ended.
+  fileprivate var resumed: (connection: ConnectionID, outcome: Outcome)?
   /// When an upload last got its memory, and a time before which none expires.
   fileprivate var progressedAt: UInt64 = 0
   fileprivate var nextExpiry: UInt64 = .max
@@ -43,7 +53,7 @@ struct UploadLine {
   fileprivate static var retryInterval: UInt64 { 1_000_000 }
 
   /// Has a connection's next value refused, after it has waited elsewhere for too long.
-  mutating func refuseNext(of connection: ConnectionID) { resumed = (connection, true) }
+  mutating func refuseNext(of connection: ConnectionID) { resumed = (connection, .expired) }
 
   /// Records how many pages a chunked upload has now.
   mutating func count(pages: Int, of body: UnsafeMutablePointer<BodyState>) {
@@ -82,7 +92,7 @@ extension Connections {
 
   /// Throws if the connection's wait has just ended with its timeout.
   mutating func checkExpiry(of connection: UnsafeMutablePointer<Connection>) throws(Problem) {
-    guard let resumed = uploads.resumed, resumed.isLate, resumed.connection == connection.pointee.id else { return }
+    guard case (connection.pointee.id, .expired)? = uploads.resumed else { return }
     uploads.resumed = nil
     throw .overloaded
   }
@@ -96,11 +106,13 @@ extension Connections {
   ) throws(Problem) -> Bool {
     try checkExpiry(of: connection)
     let id: ConnectionID = connection.pointee.id
+    let outcome: UploadLine.Outcome? = uploads.resumed.take().flatMap { $0.connection == id ? $0.outcome : nil }
     // In a cluster, a shorter value waits as an operation.
-    guard uploads.resumed.take()?.connection != id, !shard.isShuttingDown,
+    guard outcome != .abandoned, !shard.isShuttingDown,
       !shard.isReplicated || shard.partitions.isEmpty || growth != nil || bytes > shard.limits.editedValue,
       connection.pointee.peer?.pointee.isOfNode != true, let pages: Int = shard.store.pagesToGather(forValue: bytes),
-      isCongested(pages: pages, growth: growth, shard) || !shard.store.hasGathered(pages, time: shard.wall)
+      outcome != .ready && isCongested(pages: pages, growth: growth, shard)
+        || !shard.store.hasGathered(pages, time: shard.wall)
     else { return false }
     let expiry: UInt64 = timeout == 0 ? .max : shard.monotonic + UInt64(timeout) * 1_000_000
     let upload: UploadLine.Upload = UploadLine.Upload(
@@ -123,7 +135,7 @@ extension Connections {
     if shard.monotonic >= uploads.nextExpiry {
       let now: UInt64 = shard.monotonic
       if let index: Int = uploads.waiting.firstIndex(where: { $0.expiry <= now }) {
-        return resumeUpload(at: index, isLate: true, &shard)
+        return resumeUpload(at: index, .expired, &shard)
       }
       uploads.nextExpiry = uploads.waiting.reduce(.max) { min($0, $1.expiry) }
     }
@@ -139,14 +151,16 @@ extension Connections {
       case .waiting:
         uploads.deadline = shard.monotonic + UploadLine.retryInterval
         return false
-      case .complete: uploads.progressedAt = shard.monotonic
+      case .complete:
+        uploads.progressedAt = shard.monotonic
+        return resumeUpload(at: uploads.waiting.startIndex, .ready, &shard)
       case .impossible: break
       }
     }
-    return resumeUpload(at: uploads.waiting.startIndex, isLate: false, &shard)
+    return resumeUpload(at: uploads.waiting.startIndex, .abandoned, &shard)
   }
 
-  private mutating func resumeUpload(at index: Int, isLate: Bool, _ shard: inout Shard) -> Bool {
+  private mutating func resumeUpload(at index: Int, _ outcome: UploadLine.Outcome, _ shard: inout Shard) -> Bool {
     let isFirst: Bool = index == uploads.waiting.startIndex
     let upload: UploadLine.Upload = isFirst ? uploads.waiting.removeFirst() : uploads.waiting.remove(at: index)
     if isFirst { shard.store.gatheredPages = 0 }
@@ -155,7 +169,7 @@ extension Connections {
     if uploads.waiting.isEmpty { uploads.waiting = [] }
     if upload.granted > 0 { memory.restoreGrant(upload.granted, in: .bodies, for: .connection(upload.connection)) }
     guard let connection = find(upload.connection), connection.pointee.state == .open else { return false }
-    uploads.resumed = (upload.connection, isLate)
+    uploads.resumed = (upload.connection, outcome)
     dequeue(connection)
     return true
   }
