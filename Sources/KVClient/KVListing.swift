@@ -248,6 +248,7 @@ struct ListingReader: Sendable {
     listing.listing = FrameListing(
       partition: place.partition, tag: place.tag, keys: min(Self.pageCount, UInt32(clamping: max(1, limit))),
       slots: .max)
+    listing.needsRanges = fallback == nil
     if readLevel != .local { listing.concern = FrameConcern(read: readLevel) }
     let answer = try await client.call(
       operation, map: map, key: key, value: operation == .list ? [] : terms.bytes, terms: listing)

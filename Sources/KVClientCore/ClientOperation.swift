@@ -26,6 +26,8 @@ package struct ClientTerms: Sendable {
   package var range: FrameRange?
   /// What a counter may come to, which time to live stays, and whether the old value is wanted.
   package var bounds: FrameBounds?
+  /// Whether a listing has terms that nodes before 0.5.0 would call malformed, and no way around them.
+  package var needsRanges: Bool = false
 
   package init() {}
 
@@ -130,6 +132,7 @@ package struct ClientOperation: Sendable {
       case .readMapSettings, .setMapSettings: Greeting.settingsVersion
       case .deleteKeys, .takeMessages, .updateMessages, .readGroups, .setGroup: Greeting.deletionVersion
       case .touch where needsSessionKey && terms.bounds?.returnsOld == true: Greeting.deletionVersion
+      case .listValues where terms.needsRanges: Greeting.deletionVersion
       case _ where terms.concern?.sync == .required: Greeting.syncVersion
       default: isNew ? Greeting.ringVersion : Greeting.currentVersion
       }

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from drivers import build_node_library
-from node import BINARY, ROOT
+from node import BINARY, ROOT, Node
 
 RELEASE = "262715a"
 TESTS = {
@@ -106,3 +106,14 @@ def test_the_released_tests_pass(tmp_path, part, libraries):
         environment["TEST_PROGRAMS"] = str(swift_programs(release, library, tmp_path / "programs"))
     subprocess.run([sys.executable, "-m", "pytest", "--suite", "quick", "-q", *arguments], cwd=release / "Tests",
                    env=environment, check=True)
+
+
+@pytest.mark.timeout(1800)
+def test_swift_says_that_counting_keys_needs_an_upgrade(programs, released):
+    node = Node("--cores", "1", binary=released)
+    try:
+        address = "{}:{}".format(*node.peer_address)
+        output = subprocess.check_output([programs / "client-checks", address, "count-keys"], text=True, timeout=30)
+    finally:
+        node.stop()
+    assert output == "upgrade-required\n"

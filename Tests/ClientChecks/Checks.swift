@@ -67,6 +67,12 @@ import Logging
       } catch {
         return print(error)
       }
+    case "count-keys":
+      do {
+        return print(try await KVClient(join: [address]).map("m", of: Int.self).count())
+      } catch let error as KVError {
+        return print(error.codeName)
+      }
     case "cancel": try await cancelWaiters(address, isIdempotent: arguments[3] == "idempotent")
     case "outlive": try await outliveCluster(address)
     case "used":
