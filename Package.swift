@@ -33,9 +33,6 @@ let inlinedLinking: [LinkerSetting] = [
   .unsafeFlags(["-Xlinker", "--allow-multiple-definition"], .when(configuration: .release))
 ]
 
-/// For modules that are not on the path of a request: optimizing for size compiles faster.
-let cold = released("-Osize")
-
 /// For the server that `make sanitize` runs under ThreadSanitizer. Only the modules with threads are instrumented:
 /// Swift 6.3 generates invalid code for the others ("Invalid bitcast").
 let isThreadSanitized = Context.environment["KVD_SANITIZE_THREADS"] != nil
@@ -80,12 +77,12 @@ let rest: [Target] = [
   .target(name: "ServerWire", dependencies: ["Wire"], swiftSettings: inlined, linkerSettings: inlinedLinking),
   .target(name: "Basics", dependencies: ["ServerWire", "Wire"], swiftSettings: inlined),
   .target(name: "Topology", dependencies: ["Basics", "ServerWire", "Wire"], swiftSettings: inlined),
-  .target(name: "ControlPlane", dependencies: foundation, swiftSettings: tested + cold),
+  .target(name: "ControlPlane", dependencies: foundation, swiftSettings: tested),
   .target(name: "Journal", dependencies: foundation, swiftSettings: inlined),
   .target(name: "Engine", dependencies: foundation + ["Journal"], swiftSettings: tested),
   .target(name: "Endpoints", dependencies: foundation + ["Engine"], swiftSettings: settings),
   .target(
-    name: "Node", dependencies: foundation + ["ControlPlane", "Journal", "KVClientCore"], swiftSettings: tested + cold),
+    name: "Node", dependencies: foundation + ["ControlPlane", "Journal", "KVClientCore"], swiftSettings: tested),
   .target(name: "CoreStub", dependencies: foundation, swiftSettings: tested),
   .target(
     name: "Simulator",
@@ -103,11 +100,11 @@ let rest: [Target] = [
     swiftSettings: settings),
   .target(
     name: "CommandSupport", dependencies: ["KVClientCore", "Reactor", "ServerWire", "TLS", "Wire", argumentParser],
-    swiftSettings: settings + cold),
+    swiftSettings: settings),
   .target(
     name: "Commands",
     dependencies: ["CommandSupport", "KVClientCore", "Load", "Reactor", "ServerWire", "TLS", "Wire", argumentParser],
-    swiftSettings: settings + cold),
+    swiftSettings: settings),
   .target(
     name: "Server",
     dependencies: foundation + [
@@ -118,7 +115,7 @@ let rest: [Target] = [
   .target(
     name: "DataTools",
     dependencies: foundation + ["CommandSupport", "Endpoints", "Engine", "Journal", "Node", "Reactor", argumentParser],
-    swiftSettings: settings + cold),
+    swiftSettings: settings),
   .executableTarget(
     name: "kvd",
     dependencies: ["CommandSupport", "Commands", "DataTools", "Endpoints", "Reactor", "Server", argumentParser],
