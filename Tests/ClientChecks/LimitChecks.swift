@@ -2,7 +2,13 @@ import KVClient
 
 // Errors and limits. Each limit is tested on both sides of its boundary.
 extension Checks {
-  static func text(_ count: Int) -> String { String(repeating: "x", count: count) }
+  /// `String(repeating:count:)` takes a second for the largest value.
+  static func text(_ count: Int) -> String {
+    String(unsafeUninitializedCapacity: count) {
+      $0.initialize(repeating: UInt8(ascii: "x"))
+      return count
+    }
+  }
 
   static func invalidNames(_ kv: KVClient) async throws {
     for name in ["app:users", "my users", "-a", "ä", text(201)] {
