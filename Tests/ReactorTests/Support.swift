@@ -28,7 +28,9 @@ struct Dice: RandomNumberGenerator {
 
 /// Bytes from a function of their index. Without optimization, a `while` loop is many times faster than `map` or `for`.
 private func generate(_ count: Int, _ byte: (Int) -> UInt8) -> [UInt8] {
-  [UInt8](unsafeUninitializedCapacity: count) { buffer, used in
+  // This initializer writes to the storage that all empty arrays share, which ThreadSanitizer reports.
+  guard count > 0 else { return [] }
+  return [UInt8](unsafeUninitializedCapacity: count) { buffer, used in
     while used < count {
       buffer[used] = byte(used)
       used &+= 1
