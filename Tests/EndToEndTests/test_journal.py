@@ -241,6 +241,10 @@ def test_two_of_three_expected_nodes_return_and_need_each_other(site):
     until(lambda: all(b'"Unhealthy"' in node.call("GET", "/v1/cluster").body for node in nodes), "it is missed")
     assert run_kvd("recover", nodes[0].url[len("http://"):], "--lost", "n2", "--yes").returncode == 0
     until(lambda: member_states(nodes[0]) == ["active"] * 2, "the operator has removed the third node", 20)
+    # The remaining two are the whole cluster, although they still expect three.
+    site.until_keepers(0, 1)
+    crash(nodes)
+    assert values(start(site, 0, 1, arguments=("--expect", "3"))[0]) == {"v"}
 
 
 def test_a_node_that_could_not_leave_counts_for_the_majority_of_a_restart(site):

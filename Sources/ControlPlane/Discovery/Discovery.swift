@@ -297,7 +297,7 @@ package struct Discovery: Sendable {
         silent: watch.silent(since: since, where: isCounted(set)))
     }
     let expect = seekers.reduce(UInt8(clamping: settings.expect)) { max($0, set.contains($1.id) ? $1.expect : 0) }
-    let isEnough = set.count >= expect || set.count > expect / 2 && snapshots.continues(atLeast: expect, now)
+    let isEnough = set.count >= expect || set.count > expect / 2 && snapshots.continues(expecting: expect, now)
     guard isEnough || ignoresMissingNodes else { return .nodes(heard: set.count, of: Int(expect)) }
     guard now < joinListDeadline, !settings.has(.foundsInMinority) else { return nil }
     return snapshots.obstacle(now, silent: watch.silent(since: 0) { $0 != .none })

@@ -307,11 +307,11 @@ package struct StartSurvey: Sendable {
     return Set(([SnapshotOffer(own)] + heard.map(\.offer)).filter(\.hasCrashed).map(\.directory)).count == 1
   }
 
-  /// Whether the nodes continue a cluster of at least this size, and have waited long enough for the rest of it.
-  /// `--expect` guards against a second cluster, which a majority of the journals rules out too.
-  package func continues(atLeast size: UInt8, _ now: UInt64) -> Bool {
+  /// Whether the nodes continue a cluster that had most of the expected nodes, and have waited long enough for the
+  /// rest. `--expect` guards against a second cluster, which a majority of the journals rules out too.
+  package func continues(expecting size: UInt8, _ now: UInt64) -> Bool {
     guard let own, now >= started + Self.majorityTimeout else { return false }
-    return max(own.keepers.count, own.roster.seats.count) >= size && hasMajorityOfJournals
+    return max(own.keepers.count, own.roster.seats.count) > size / 2 && hasMajorityOfJournals
   }
 
   /// Takes a member's beacon, and returns whether to found a cluster in spite of it. Survivors that do not hear all of
