@@ -24,8 +24,18 @@ def test_a_drained_queue_does_not_finish_the_jobs_of_another_log(start, file):
     Commands(old.node)("snapshot", file)
     new = old.at(start())
     new.add(range(10))
-    Commands(new.node)("restore", file)
+    assert Commands(new.node).run("restore", file).returncode == 0
     assert len(new.drain()) == 10
+
+
+def test_a_log_with_other_messages_is_kept_with_a_warning(start, file):
+    source, target = start("--cores", "1"), start("--cores", "1")
+    for node, message in (source, "saved"), (target, "new"):
+        assert node.call("POST", "/v1/logs/orders", message).status == 201
+    Commands(source)("snapshot", file)
+    Commands(source)("restore", file)
+    done = Commands(target).run("restore", file)
+    assert done.returncode == 0 and b'log "orders" has other messages' in done.stderr
 
 
 @pytest.mark.extended

@@ -221,7 +221,7 @@ package struct SnapshotLoader {
     case .settings, .records, .results, .log:
       guard status == 200, let counts = Self.counts(in: body) else { return nil }
       (written, kept, expired) = (written + counts.written, kept + counts.kept, expired + counts.expired)
-      if case .log = item, counts.kept > 0 { logResult = .kept }
+      if case .log(let chunk, _) = item, counts.kept > 0 { keepLog(chunk.name) }
       if case .settings(let map, _, _) = item, counts.keptModes > 0 {
         warnings.append("map \(quoted(map)) keeps the mode replicated, since the snapshot's mode would hide its keys.")
       }
@@ -237,6 +237,13 @@ package struct SnapshotLoader {
     if case .value = item, status == 409 { return true }
     // Only the message tells a full map from a full node.
     return itemRefusals.contains(status) || status == 507 && body.firstRange(of: "its quota".utf8) != nil
+  }
+
+  /// Skips the rest of a log that has other messages in the cluster.
+  private mutating func keepLog(_ name: [UInt8]) {
+    logResult = .kept
+    guard warnings.count < Self.maximumWarnings else { return }
+    warnings.append("log \(quoted(name)) has other messages, so the saved ones were skipped. --replace restores them.")
   }
 
   private mutating func report(_ item: Item, _ reason: String) {
