@@ -95,7 +95,7 @@ struct ClusterLog {
         count > 0 ? "partitions are unavailable until their nodes return" : "all partitions are available again",
         "STALLED",
         [("count", "\(count)")])
-    case .waiting(let waiting): line(.warning, waiting.sentence, "WAITING", [])
+    case .waiting(let waiting): line(.warning, waiting.advice, "WAITING", [])
     case .rival(let cluster, let address):
       line(
         .error, "another cluster of this name was found", "RIVAL",

@@ -2,7 +2,7 @@
 
 import re
 
-from node import ROOT
+from node import ROOT, until
 from test_links import anchors
 
 RUNBOOK = ROOT / "docs/runbook.md"
@@ -29,6 +29,15 @@ def swift(path):
 def test_every_alert_links_to_an_entry():
     entries = {f"docs/runbook.md#{anchor}" for anchor in anchors(RUNBOOK)}
     assert len(alerts()) > 10 and {name: link for name, link in alerts().items() if link not in entries} == {}
+
+
+def test_a_waiting_node_links_to_an_entry(start):
+    def links():
+        return re.findall(r"docs/runbook\.md#([\w-]+)", node.call("GET", "/v1/cluster").body.decode())
+
+    node = start("--expect", "2", "--cores", "1", is_ready=False)
+    until(links, "the node says why it waits")
+    assert set(links()) <= set(anchors(RUNBOOK))
 
 
 def test_the_list_of_alerts_has_the_same_links():

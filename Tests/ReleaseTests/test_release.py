@@ -53,6 +53,7 @@ def test_the_unpacked_binary_serves_outside_the_checkout(dist, tmp_path, monkeyp
     run("tar", "--extract", "--file", archive, "--strip-components=1", cwd=tmp_path)
     binary = tmp_path / "bin/kvd"
     assert (tmp_path / "share/doc/kvd/licences/kvd").exists() and (tmp_path / "share/man/man1/kvd.1").exists()
+    assert (tmp_path / "share/doc/kvd/docs/runbook.md").exists()
     sections = run("readelf", "--sections", "--wide", binary, cwd=tmp_path)
     assert ".text" in sections and ".symtab" not in sections and ".debug_info" not in sections
     libraries = run("ldd", binary, cwd=tmp_path)

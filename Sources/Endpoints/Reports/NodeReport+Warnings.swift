@@ -102,10 +102,12 @@ extension NodeReport {
       let use = $0.isLed ? "clients should use \($0 == preferred ? "that" : "this") one" : "it has no leader"
       let junior: String =
         view.topology.flatMap($0.outranks).map { $0 ? "this cluster" : "that cluster" } ?? "the newer one"
+      // After a split, both sides report the original ID.
+      let rival: String = $0.cluster.low == view.cluster.low ? "a separate group" : "\($0.cluster)"
       return Warning(
         name: "rivals",
         text:
-          "Another cluster with the same name, \($0.cluster)\(size), is at \($0.address): \(use). Back up what you "
+          "Another cluster with the same name, \(rival)\(size), is at \($0.address): \(use). Back up what you "
           + "need from \(junior), then restart its nodes so that they join the other.")
     }
   }
@@ -114,7 +116,7 @@ extension NodeReport {
 // MARK: Warnings that depend only on the view
 
 private func waitingWarnings(_ view: ClusterView) -> [Warning] {
-  view.waiting.map { [Warning(name: "waiting", text: "This node is waiting for its cluster. \($0.sentence)")] } ?? []
+  view.waiting.map { [Warning(name: "waiting", text: "This node is waiting for its cluster. \($0.advice)")] } ?? []
 }
 
 private func keyWarnings(_ view: ClusterView) -> [Warning] {

@@ -55,6 +55,9 @@ package enum Waiting: Equatable, Sendable {
     }
   }
 
+  /// The same as `sentence`, followed by the entry of the runbook.
+  package var advice: String { "\(sentence) See docs/runbook.md#a-node-waits-at-startup" }
+
   /// What is the matter, and what the operator can do about it.
   package var sentence: String {
     switch self {
