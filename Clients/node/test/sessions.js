@@ -69,7 +69,8 @@ async function serve(t, map) {
   try {
     [express, session] = [require("express"), require("express-session")];
   } catch (error) {
-    // Debian has no package of express-session.
+    // Debian has no package of express-session. NODE_PATH may name a folder that has it.
+    t.diagnostic("express-session is not installed, so its use of the store is imitated");
     return imitateExpress.bind(null, kvd.sessionStore({ Store: EventEmitter }, map));
   }
   const store = kvd.sessionStore(session, map);
