@@ -241,8 +241,10 @@ def test_two_of_three_expected_nodes_return_and_need_each_other(site):
     until(lambda: all(b'"Unhealthy"' in node.call("GET", "/v1/cluster").body for node in nodes), "it is missed")
     assert run_kvd("recover", nodes[0].url[len("http://"):], "--lost", "n2", "--yes").returncode == 0
     until(lambda: member_states(nodes[0]) == ["active"] * 2, "the operator has removed the third node", 20)
-    # The remaining two are the whole cluster, although they still expect three.
-    site.until_keepers(0, 1)
+    # After a restart of one, the roster has only these two. They are the whole cluster, although they expect three.
+    stop(nodes[1:])
+    nodes[1:] = site.start(1, arguments=("--expect", "3"))
+    write(nodes[0], "v", query="?sync=true")
     crash(nodes)
     assert values(start(site, 0, 1, arguments=("--expect", "3"))[0]) == {"v"}
 
