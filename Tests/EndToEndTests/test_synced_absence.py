@@ -52,6 +52,17 @@ def test_keys_that_a_synced_deletion_did_not_find_stay_deleted(site, size, mode,
     assert {get(node, f"{MAP}/{key}") for key in KEYS} == {404}
 
 
+def test_the_first_synced_refusal_after_a_recovery_appends_a_record(site):
+    """Otherwise a second recovery could prefer a log with a later epoch, which lacks the reason for the refusal."""
+    def write(node):
+        return int(node.call("PUT", "/k?sync=true", b"v").etag.strip('"').split("-")[2])
+
+    before = write(create(site, 3))
+    node = restart(site, 3)
+    assert [node.call("PUT", "/k?sync=true", b"v", {"If-None-Match": "*"}).status for _ in range(2)] == [412, 412]
+    assert write(node) == before + 2
+
+
 @each_size
 def test_a_deletion_in_a_synced_map_is_synced(site, size):
     node = create(site, size)

@@ -55,9 +55,7 @@ struct RetryFence {
   {
     let number: [UInt8] = Array((closes ? "00000002" : "00000001").utf8)
     let any: UnsafeRawBufferPointer = context.turn.scratch.copy([UInt8(ascii: "*")])
-    let map: UnsafeRawBufferPointer = UnsafeRawBufferPointer(
-      start: KeyRef.fenceMap.utf8Start, count: KeyRef.fenceMap.utf8CodeUnitCount)
-    var operation: Operation = Operation(kind: .delete, key: KeyRef(map: map, key: context.turn.scratch.copy(session)))
+    var operation: Operation = Operation(kind: .delete, key: .fence(context.turn.scratch.copy(session)))
     (operation.hasOptions, operation.options.sync) = (true, .waived)
     if !closes || !isDurable { (operation.options.ifMatch, operation.options.ifNoneMatch) = (any, any) }
     operation.options.idempotencyKey = context.turn.scratch.copy(session + number + number)

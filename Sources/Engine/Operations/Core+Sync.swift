@@ -51,6 +51,7 @@ extension Core {
 
   mutating func awaitSync(_ token: WaitToken, of operation: UnsafePointer<Operation>) {
     let partition = operation.pointee.key.partition
+    shard.appendEpochMarker(to: partition)
     // With fewer copies than a majority, a failover could still roll the write back.
     let concern = concern(of: operation)
     journal.awaitSync(token, replicator.isUnsafe(concern, partition, shard) ? .majority : concern, in: partition, shard)

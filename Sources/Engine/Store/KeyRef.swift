@@ -78,8 +78,13 @@ extension KeyRef {
       || name.first == RecordLayout.groupPartMark
   }
 
-  /// The map in which a deletion leaves a tombstone even if its key is absent: see `RetryFence`.
-  package static var fenceMap: StaticString { "kvd.fences" }
+  /// The map in which a deletion leaves a tombstone even if its key is absent: see `RetryFence` and `appendEpochMarker`.
+  private static var fenceMap: StaticString { "kvd.fences" }
+
+  /// A key of that map.
+  package static func fence(_ name: UnsafeRawBufferPointer) -> KeyRef {
+    KeyRef(map: UnsafeRawBufferPointer(start: fenceMap.utf8Start, count: fenceMap.utf8CodeUnitCount), key: name)
+  }
 
   var isFence: Bool { UnsafeRawBufferPointer(start: map, count: mapCount).equals(Self.fenceMap) }
 
