@@ -13,7 +13,7 @@
     "bridgesWithoutStandIns, cut between two groups after an outage": 4,
     "choosesEarly": 25,
     "commitsEarly": 4,
-    "comparesOffsets": 193,
+    "comparesOffsets": 200,
     "countsStalls": 11,
     "expiresEarly": 1,
     "fencesEarly": 14,
@@ -22,7 +22,7 @@
     "forgetsNewFactor": 3,
     "forgetsNothing": 1,
     "forgetsRevision": 3,
-    "forgetsSent": 2,
+    "forgetsSent": 3,
     "forgetsSlowLinks, two slow nodes": 1,
     "forgetsWrites": 15,
     "foundsBesideData": 5,
@@ -37,7 +37,7 @@
     "ignoresFaults, stuck core": 1,
     "ignoresForks": 30,
     "ignoresLineage": 11,
-    "ignoresPredecessor": 10,
+    "ignoresPredecessor": 13,
     "ignoresRollback": 28,
     "ignoresSlowProgress, slow links": 1,
     "keepsCopies": 1,
@@ -90,7 +90,7 @@
     "waitsForDownMembers, stop of all nodes": 3,
     "waitsForFullDisk": 1,
     "waitsForHungDisk": 23,
-    "waitsForPredecessor": 7,
+    "waitsForPredecessor": 31,
   ]
 
   /// Expects one of these invariants to catch a planted bug: with its remembered seed, or else with one of `seeds`.

@@ -78,7 +78,7 @@ extension KeyRef {
       || name.first == RecordLayout.groupPartMark
   }
 
-  /// The map in which a deletion leaves a tombstone even if its key is absent: see `RetryFence` and `appendEpochMarker`.
+  /// The map in which deleting an absent key leaves a tombstone: see `RetryFence` and `appendEpochMarker`.
   private static var fenceMap: StaticString { "kvd.fences" }
 
   /// A key of that map.
