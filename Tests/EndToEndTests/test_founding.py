@@ -2,12 +2,13 @@
 
 import json
 import secrets
+import signal
 from collections import Counter
 
 import pytest
 
 from names import NameServer
-from node import own_cluster, run_kvd, until
+from node import BINARY, lasts, own_cluster, run_kvd, until
 from tracing import traced
 
 HOSTS = 5
@@ -196,3 +197,25 @@ def test_a_new_cluster_accepts_the_largest_batch_as_its_first_write(cluster):
     puts = [{"op": "put", "key": f"key{number}", "value": "v"} for number in range(10_000)]
     results = nodes[0].call("POST", "/v1/batch", json.dumps(puts)).json()
     assert Counter(result.get("detail", result["status"]) for result in results) == {201: len(puts)}
+
+
+@pytest.mark.extended
+def test_newcomers_wait_for_a_paused_node_that_has_the_data(cluster):
+    holder, *lost = cluster.start(cluster.network.hosts[:3], "--expect", "3")
+    store(holder)
+    for node in lost:
+        cluster.kill(node)
+    until(lambda: cluster.status(holder)["leader"] is None, "the cluster has no leader")
+    newcomers = cluster.start(cluster.network.hosts[3:5], is_ready=False)
+    for node in newcomers:
+        waits(node, "has data but no leader")
+    holder.send_signal(signal.SIGSTOP)
+    # Version 0.4.0 gave up after 10 s of silence.
+    lasts(13)
+    assert not any(map(has_founded, newcomers))
+    holder.send_signal(signal.SIGCONT)
+    recovered = holder.host.run([BINARY, "recover", holder.url, "--yes"])
+    assert recovered.returncode == 0, recovered.stderr
+    for node in newcomers:
+        until(lambda node=node: cluster.is_ready(node), "it joins", 30)
+        assert node.call("GET", "/k?read=linearizable").body == b"v"

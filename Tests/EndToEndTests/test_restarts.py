@@ -145,6 +145,23 @@ def test_a_node_that_is_left_alone_refuses_synced_writes_until_the_operator_agre
 
 
 @pytest.mark.extended
+def test_synced_writes_survive_stops_in_turn_and_the_loss_of_the_last_disk(site):
+    nodes = site.start(0, 1, 2, every="off", arguments=THREE)
+    put(nodes[2], "/three?sync=true", b"v")
+    stop(nodes[:1])
+    put(nodes[2], "/two?sync=true", b"v")
+    stop(nodes[1:2])
+    is_confirmed = nodes[2].call("PUT", "/one?sync=true", b"v").status < 300
+    kill(nodes[2:])
+    shutil.rmtree(site.folder / "2")
+    nodes = site.start(0, 1, 2, every="off", arguments=THREE, is_ready=False)
+    until(lambda: "n2" in awaited(nodes[1]), "it names the lost disk")
+    assert run_kvd("recover", nodes[1].url, "--yes").returncode == 0
+    until(lambda: is_serving(nodes[1]), "it is ready", 40)
+    assert [get(nodes[1], key) for key in ("/three", "/two", "/one")] == [b"v", b"v", b"v" if is_confirmed else 404]
+
+
+@pytest.mark.extended
 @pytest.mark.parametrize("has_join", [False, True], ids=["expect", "join"])
 @pytest.mark.parametrize(("end", "survivors"), [(kill, 1), (stop, 1), (kill, 2)])
 def test_recover_returns_once_the_survivors_serve_without_the_expected_nodes(site, end, survivors, has_join):
