@@ -62,9 +62,11 @@ extension Checks {
     }
     defer { server.cancel() }
     try await numbers.send("n", "next", 1)
-    for number in 2..<5000 { try await numbers.send("n", "next", number, answer: .none) }
-    try await numbers.send("n", "next", 5000, answer: .ack)
-    try await numbers.send("n", "next", 5001)
+    // They are served one at a time, and a request that waits for longer than its timeout is dropped.
+    let timeout = Duration.seconds(120)
+    for number in 2..<5000 { try await numbers.send("n", "next", number, answer: .none, timeout: timeout) }
+    try await numbers.send("n", "next", 5000, answer: .ack, timeout: timeout)
+    try await numbers.send("n", "next", 5001, timeout: timeout)
     expect(try await numbers["n"] == 5001)
   }
 
