@@ -20,7 +20,7 @@ def nth_request(number):
     path = f"/key-{number // RUN % KEYS}?timeout=10s"
     if number % 4 == 3:
         return request("GET", f"{path}&read=linearizable")
-    return request("PUT", path, str(number).encode())
+    return request("PUT", f"{path}&w=all" if number % 8 == 1 else path, str(number).encode())
 
 
 def pipeline(node, stop):

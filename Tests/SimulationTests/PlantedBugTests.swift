@@ -236,7 +236,7 @@
       Rule(mutation: .skipsChanges, options: busy(1) { $0.watchers = 2 }, catchers: [.watchersFollow]),
       Rule(mutation: .splitsBatches, options: transferring(1), catchers: [.wholeBatches], attempts: 100),
       Rule(mutation: .keepsSurplus, options: busy(1) { $0.latecomers = 2 }, catchers: [.dropsSurplus]),
-      Rule(mutation: .handsOverEarly, options: .joins(1), catchers: [.joinsFailNothing], attempts: 100),
+      Rule(mutation: .handsOverEarly, options: .joins(2), catchers: [.joinsFailNothing], attempts: 300),
       Rule(mutation: .sendsTwice, options: busy(1) { _ in }, catchers: [.obeysReactor]),
     ]
 

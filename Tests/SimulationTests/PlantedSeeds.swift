@@ -29,7 +29,7 @@
     "foundsBesides": 1,
     "foundsInMinority": 1,
     "grantsBlindly": 2,
-    "handsOverEarly": 16,
+    "handsOverEarly": 77,
     "hidesUnverifiedSnapshot": 3,
     "ignoresDestination": 1,
     "ignoresFaults, cut between two nodes": 2,

@@ -69,7 +69,7 @@ extension Owner {
       && Owner.needed(synced.count + Int(eligibleCount), replicationFactor) <= 2
   }
 
-  private func newCount(_ pending: PendingResize) -> Int {
+  func newCount(_ pending: PendingResize) -> Int {
     synced.count - (pending.removed == nil ? 0 : 1) + (pending.added == nil ? 0 : 1)
   }
 

@@ -276,8 +276,10 @@ package struct Owner: Sendable {
   }
 
   /// Whether a write at this concern could be answered now, if all members are in order. Others are "not applied".
+  /// A write to all copies may wait for a change of the set that ends with all of them.
   package func canReach(_ concern: WriteConcern) -> Bool {
     guard isActive, successor == nil else { return false }
+    if concern == .all, let pending, Int(pending.replicationFactor) <= newCount(pending) { return true }
     let there = synced.count - (pending?.removed == nil ? 0 : 1)
     return nodes(concern, factor: replicationFactor) <= there
   }

@@ -246,9 +246,12 @@ struct Workload {
   }
 
   private func concern(_ request: inout Request, _ chance: inout Chance) {
-    // Availability is promised for default options.
+    // Availability is promised for default options, and without faults also for `w=all`.
     let usesDefaults = options.partialFault != nil || options.onlyJoins
-    if usesDefaults, !request.isWeak { return }
+    if usesDefaults, !request.isWeak {
+      if options.onlyJoins, chance.permille(100) { request.query = "w=all" }
+      return
+    }
     var words: [String] = []
     if request.isWeak {
       words.append("w=1")
