@@ -57,7 +57,7 @@ import Wire
   /// removed although it lives: `OwnerHandOverTests` plants them.
   /// Each comes with the seed that last found it, which is tried first.
   static let found: [(ReplicationMutation, Int)] = [
-    (.keepsIdentity, 3), (.choosesEarly, 177), (.activatesEarly, 96), (.shrinksEarly, 1179), (.forgetsNewFactor, 183),
+    (.keepsIdentity, 3), (.choosesEarly, 177), (.activatesEarly, 96), (.shrinksEarly, 1754), (.forgetsNewFactor, 183),
     (.takesOldEpochs, 1036),
   ]
 
