@@ -7,7 +7,9 @@ from contextlib import contextmanager
 
 import pytest
 
+from http1 import request
 from node import lasts, run_kvd, until
+from pipelines import metric
 from preloads import compile_library
 
 HOSTS = 3
@@ -92,6 +94,23 @@ def test_a_pause_of_all_nodes_causes_no_failover(cluster):
             pass
         lasts(1.5)
         assert nodes[first].call("PUT", "/key", "v").status == 200
+    assert generations(cluster) == before
+
+
+@pytest.mark.alone
+def test_a_pause_of_all_nodes_removes_no_copy_that_has_yet_to_acknowledge(cluster):
+    nodes = cluster.start_in_step("--expect", "3")
+    assert nodes[0].call("PUT", "/key", "v").status == 201
+    before, leader = generations(cluster), cluster.goose()
+    first, second = (node for node in nodes if node is not leader)
+    with leader.connect() as connection, paused([first], 0):
+        connection.send(b"".join(request("PUT", f"/{number}", b"v") for number in range(50)))
+        until(lambda: metric(second, "kvd_keys") > 10, "two nodes have some of the writes")
+        with paused([leader, second], 3.2):
+            pass
+        # The owners run before the third node can acknowledge.
+        assert all(node.call("GET", "/").status == 200 for node in (leader, second))
+    lasts(1.5)
     assert generations(cluster) == before
 
 

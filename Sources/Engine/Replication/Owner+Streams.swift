@@ -41,6 +41,9 @@ extension Owner {
   /// Gives a follower more time: its link is busy with earlier data, so its silence says nothing.
   mutating func excuse(_ index: Int, now: UInt64) { followers[index].progressAt = now }
 
+  /// Gives all followers more time, after a pause in which the owner could not have heard from them.
+  mutating func excuseAll(now: UInt64) { for index in followers.indices { excuse(index, now: now) } }
+
   /// Asks followers again that were asked something and said nothing for so long, or that don't get on.
   package mutating func retry(after patience: UInt64, last: Offset, now: UInt64) {
     for index in followers.indices

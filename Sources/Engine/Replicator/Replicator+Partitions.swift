@@ -224,6 +224,11 @@ extension Replicator {
 
   /// Performs periodic work, such as retrying unresponsive followers and updating control plane requests.
   mutating func tick(_ shard: inout Shard, _ results: inout Dedup) {
+    if shard.monotonic - state.nextTick > Owner.stuckAfter / 3 {
+      for part in 0..<shard.partitions.count where state[part].leads {
+        state.owner(part).pointee.excuseAll(now: shard.monotonic)
+      }
+    }
     state.nextTick = TimerGrid.next(after: shard.monotonic, period: ReplicationState.tick)
     if !shard.store.isEvicting {
       if shard.store.isShort { shard.noteFull(shard.cluster.node) }
