@@ -95,7 +95,7 @@ struct Recover: ClientCommand {
     print(
       keep
         ? "The cluster keeps this node's data. Writes of other histories are lost, and their files are set aside."
-        : "If you continue, writes are lost that exist only in missing data, or in data that is set aside.")
+        : "If you continue, you lose the writes that exist only on missing nodes or in data that is set aside.")
     try confirm("that data")
     // A node also lacks a quorum during an election, which needs no help.
     let lacksMajority = !table.report.hasQuorum && table.silent.count >= max(1, table.addresses.count)
