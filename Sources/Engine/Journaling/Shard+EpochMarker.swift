@@ -7,11 +7,14 @@ extension Shard {
   /// A recovery prefers the log with the latest epoch. So a majority of the disks makes inherited records safe only
   /// together with a record of the current epoch ★ (Disks.tla: `EpochRule`). A synced refusal has no record of its own.
   /// A core without any record writes none, because `restoreIfNew` would take it for data.
-  mutating func appendEpochMarker(to id: PartitionID) {
-    guard isReplicated, logEnd(of: id).epoch < store.epoch(of: id), isSettledOwner(of: Int(id.rawValue)), hasRecords
-    else { return }
+  ///
+  /// - Returns: false if the record is needed but cannot be appended: during a handover, without a lease, or without
+  ///   memory.
+  mutating func appendEpochMarker(to id: PartitionID) -> Bool {
+    guard isReplicated, logEnd(of: id).epoch < store.epoch(of: id), hasRecords else { return true }
+    guard isSettledOwner(of: Int(id.rawValue)) else { return false }
     let key: KeyRef = .fence(turn.scratch.copy(Self.markerNames[Int(id.rawValue)]))
-    if store.peek(key) == nil { _ = try? store.removeAbsent(key, time: wall) }
+    return store.peek(key) == nil && (try? store.removeAbsent(key, time: wall)) != nil
   }
 
   /// For each partition, the lowest number whose key in the map of fences belongs to it.

@@ -51,7 +51,10 @@ extension Core {
 
   mutating func awaitSync(_ token: WaitToken, of operation: UnsafePointer<Operation>) {
     let partition = operation.pointee.key.partition
-    shard.appendEpochMarker(to: partition)
+    guard shard.appendEpochMarker(to: partition) else {
+      concernFailed(token, .concernNotMet)
+      return
+    }
     // With fewer copies than a majority, a failover could still roll the write back.
     let concern = concern(of: operation)
     journal.awaitSync(token, replicator.isUnsafe(concern, partition, shard) ? .majority : concern, in: partition, shard)
