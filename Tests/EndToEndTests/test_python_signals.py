@@ -9,6 +9,7 @@ import threading
 import pytest
 
 import kvd
+from kvd._blocking import Lane
 from kvd._http import Parser
 from node import ROOT
 from python_client import Proxy, address
@@ -56,6 +57,23 @@ def test_the_timeout_of_a_signal_handler_is_not_taken_for_a_failed_node(node, sp
         with pytest.raises(TimeoutError, match="of the application"):
             kv.map(space).get("k")
         assert kv.map(space).get("k") is None
+
+
+def test_a_call_that_is_interrupted_as_it_ends_does_not_keep_its_lane_busy(node, space, monkeypatch):
+    lanes = []
+
+    def interrupt(lane, *_):
+        monkeypatch.undo()
+        lanes.append(lane)
+        raise KeyboardInterrupt
+
+    with kvd.Client(address(node)) as kv:
+        values = kv.map(space)
+        values.set("k", 1)
+        monkeypatch.setattr(Lane, "leave", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            values.get("k")
+        assert [lane.leaders for lane in lanes] == [set()]
 
 
 def test_a_signal_handler_can_use_a_client_that_is_connecting(proxy, space):

@@ -246,9 +246,13 @@ class BlockingRuntime:
                 lane.await_turn(call, group, limit)
             if group:
                 self._exchange(group, scope if len(group) == 1 else None)
-            return call.result or Failure(TIMED_OUT, not call.claim(call))
-        finally:
+            result = call.result or Failure(TIMED_OUT, not call.claim(call))
             lane.leave(call, group)
+            return result
+        except BaseException:
+            # Unlike `finally`, this also covers an interruption of the `leave` above.
+            lane.leave(call, group)
+            raise
 
     def _add_lane(self, name: tuple[Address, str]) -> Lane:
         if len(self._lanes) >= MAX_UNUSED_LANES:
