@@ -102,7 +102,7 @@ def test_a_signal_handler_can_use_a_client_that_is_connecting(proxy, space):
 @pytest.mark.extended
 def test_interruptions_at_random_moments_do_not_disturb_other_threads(node, space):
     program = f"""if True:
-        import random, signal, threading, kvd
+        import random, signal, threading, traceback, kvd
         values, is_over = kvd.Client("{address(node)}", timeout=60).map("{space}"), threading.Event()
 
         def count(key):
@@ -111,19 +111,30 @@ def test_interruptions_at_random_moments_do_not_disturb_other_threads(node, spac
                 total += 1
                 assert values.increment(key) == values.get(key) == total
 
-        threads = [threading.Thread(target=count, args=(str(number),)) for number in range(6)]
+        def call_until_alarm():
+            signal.setitimer(signal.ITIMER_REAL, random.uniform(0.0001, 0.003))
+            while signal.getitimer(signal.ITIMER_REAL)[0]:
+                values.set("k", 1)
+                assert values.get("k") == 1
+
+        def interrupt(_, frame):
+            # The signal may arrive after the timer was seen to have expired, when nothing would catch the exception.
+            if any(caller.f_code is call_until_alarm.__code__ for caller, _ in traceback.walk_stack(frame)):
+                raise KeyboardInterrupt
+
+        threads = [threading.Thread(target=count, args=(str(number),), daemon=True) for number in range(6)]
         for thread in threads:
             thread.start()
-        signal.signal(signal.SIGALRM, signal.default_int_handler)
-        for _ in range(2000):
+        signal.signal(signal.SIGALRM, interrupt)
+        interruptions = 0
+        while interruptions < 2000:
             try:
-                signal.setitimer(signal.ITIMER_REAL, random.uniform(0.0001, 0.003))
-                while signal.getitimer(signal.ITIMER_REAL)[0]:
-                    values.set("k", 1)
-                    assert values.get("k") == 1
+                call_until_alarm()
             except KeyboardInterrupt:
-                pass
+                interruptions += 1
         is_over.set()
+        for thread in threads:
+            thread.join()
     """
     result = subprocess.run([sys.executable, "-c", program], cwd=ROOT / "Clients/python/src", capture_output=True,
                             text=True, timeout=50)
