@@ -10,9 +10,9 @@ import time
 
 import pytest
 
+from bystander import Bystander
 from http1 import Closed, request
 from node import until
-from timing import within
 
 pytestmark = pytest.mark.both_backends
 
@@ -21,41 +21,6 @@ MIB = 1 << 20
 
 def value(count, seed=1):
     return random.Random(seed).randbytes(count)
-
-
-class Bystander:
-    """Another client, which must get all its answers, and each soon, while something heavy goes on."""
-
-    def __init__(self, node, longest=1.0):
-        self.node, self.longest, self.worst, self.count = node, longest, 0.0, 0
-        self.failure = None
-        self._stop = threading.Event()
-        self._thread = threading.Thread(target=self._run)
-
-    def _run(self):
-        try:
-            with self.node.connect(timeout=20) as connection:
-                while not self._stop.is_set():
-                    started = time.monotonic()
-                    assert connection.call("PUT", "/bystander", b"x").status in (200, 201)
-                    assert connection.call("GET", "/bystander").body == b"x"
-                    self.worst = max(self.worst, time.monotonic() - started)
-                    self.count += 1
-        except Exception as failure:  # reported by the thread that waits for this one
-            self.failure = failure
-
-    def __enter__(self):
-        self._thread.start()
-        until(lambda: self.count or self.failure, "the bystander is served")
-        return self
-
-    def __exit__(self, kind, *_):
-        self._stop.set()
-        self._thread.join()
-        if kind is None:
-            assert self.failure is None, repr(self.failure)
-            # Generous, as other work may share the machine: the point is that nothing waits for the slow ones.
-            assert within(self.worst, self.longest), f"a bystander waited {self.worst:.3f} s"
 
 
 @pytest.mark.parametrize("count", [0, 1, 100, 4095, 4096, 65_535, 65_536, 65_537, MIB, MIB + 1, 8 * MIB, 64 * MIB])
@@ -234,8 +199,7 @@ class TestSlowClients:
         node.call("PUT", key, data)
         with node.connect(receive_buffer=65_536) as connection, Bystander(node) as bystander:
             connection.send(request("GET", key))
-            served = bystander.count
-            until(lambda: bystander.count > served + 20, "others are served meanwhile")
+            bystander.await_rounds(20)
             digest, left = hashlib.sha256(), int(connection.head().header("content-length"))
             assert left == len(data)
             while left:
