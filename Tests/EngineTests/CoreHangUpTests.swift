@@ -38,6 +38,32 @@ struct CoreHangUpTests {
     cluster.checkAtRest()
   }
 
+  @Test("long polls that are still in the backlog when their core learns of a reset are released")
+  func deferred() {
+    let node = TestNode(cores: 2)
+    node.holdsMail = true
+    let (gone, staying) = (node.connect(), node.connect())
+    for client in [gone, staying] {
+      for target in Self.polls.dropLast() { client.send(request("GET", target)) }
+    }
+    node.settle()
+    gone.reset()
+    node.advance(1_000)
+    // A spent budget makes the next turn defer reads of logs, and the client's later requests with them.
+    node.turn(1) { $0.shard.turn.budget.exhaust() }
+    node.holdsMail = false
+    node.turn(1)
+    let isDeferred = !node.cores[1].operations.queue.backlog.isEmpty
+    #expect(isDeferred)
+    node.advance(6_000)
+    let waiting = node.cores[0].operations.postponed.count + node.cores[1].operations.postponed.count
+    #expect(waiting == Self.polls.count - 1 && staying.receivedCount == 0)
+    staying.reset()
+    node.advance(1_000)
+    #expect(Self.pending(node) == 0)
+    node.checkAtRest()
+  }
+
   @Test(
     "a client that half-closes gets a change that comes soon, or else the response of a timeout", arguments: [1, 2])
   func halfClosed(nodes: Int) {

@@ -45,6 +45,8 @@ struct OperationState: ~Copyable {
 
   /// Cuts the timeouts of the pending requests of a core's connections whose clients have hung up.
   mutating func shortenWaits(of connections: Set<ConnectionID>, on core: Int, _ limits: Limits) {
+    // A closed connection is reported only once, so this must also reach requests that have not begun to wait.
+    queue.backlog.limitWaits(of: connections, on: core, to: limits.waitAfterHangUp)
     let tokens = postponed.shorten(
       connections, on: core, to: limits.waitAfterHangUp, linkGrace: UInt64(limits.linkGrace))
     guard jobs.count > 0, !tokens.isEmpty else { return }

@@ -121,6 +121,16 @@ struct Backlog: ~Copyable {
     }
   }
 
+  /// Limits how long the requests of these connections of a core may wait once they are executed.
+  mutating func limitWaits(of connections: Set<ConnectionID>, on core: Int, to milliseconds: UInt64) {
+    for queue in queues.values {
+      for request in queue.requests where Int(request.mail.pointee.sender) == core {
+        guard request.mail.pointee.target.connection.map(connections.contains) == true else { continue }
+        request.mail.pointee.operation.limitWait(to: milliseconds)
+      }
+    }
+  }
+
   /// Removes the next request, which the caller executes and frees. Nil once the budget is spent.
   fileprivate mutating func next(_ shard: inout Shard) -> Request? {
     let mayRun: Bool = shard.turn.budget.allowsStep(isFirst: isOverdue) || shard.isShuttingDown
@@ -214,6 +224,13 @@ extension Problem {
 extension Operation {
   /// Whether its client has limited how long it may take. The timeout of a long poll is its wait instead.
   @inline(__always) var hasExplicitTimeout: Bool { hasOptions && options.timeout > 0 && !mayLongPoll }
+
+  /// Limits the wait of a long poll or a waiting write. Other operations are unchanged.
+  fileprivate mutating func limitWait(to milliseconds: UInt64) {
+    guard mayLongPoll else { return }
+    options.timeout = min(options.timeout, UInt32(clamping: milliseconds))
+    if isWaitingWrite { options.range!.from = min(options.range!.from, milliseconds) }
+  }
 
   /// Whether its cost depends on the size of the stored value, however small the request is.
   @inline(__always)
