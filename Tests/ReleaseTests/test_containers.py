@@ -127,10 +127,12 @@ def test_the_image_is_small_and_runs_without_rights(engine, image):
 def test_the_image_has_the_licences_of_all_that_is_linked(engine, image):
     said = engine.docker("run", "--rm", "--network", "none", "--entrypoint", "sh", "kvd", "-c",
                          "cd /usr/share/doc/kvd; for file in *; do read -r line < $file; echo $file; done")
-    pins = json.loads((ROOT / "Package.resolved").read_text())["pins"] if (ROOT / "Package.resolved").exists() else []
+    # Not Package.resolved, to which other builds add the optional dependencies of the client library.
+    packages = {path.name for path in (ROOT / ".build/checkouts").iterdir()}
     names = {name.split("-LICENSE")[0] for name in said.split()}
     assert {"kvd", "swift", "liburing", "libsodium", "libxxhash"} <= names, said
-    assert {pin["identity"] for pin in pins} <= names, said
+    assert "swift-log" in packages
+    assert packages <= names, said
 
 
 @pytest.mark.parametrize("settings", [["--http", "0.0.0.0:8080"], ["serve", "--http=127.0.0.1:8081"], []])
