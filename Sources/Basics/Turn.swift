@@ -5,6 +5,8 @@ package struct Turn: ~Copyable {
   /// nanoseconds.
   package var wall: UInt64 = 0
   package var monotonic: UInt64 = 0
+  /// How far `wall` may be behind the time of the other nodes.
+  package var clockLag: ClockLag = ClockLag()
   /// When the first turn was.
   package var startedAt: UInt64?
   /// When this core did not run.

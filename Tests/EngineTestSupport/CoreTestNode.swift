@@ -21,6 +21,8 @@ final class TestNode {
   var random: TestRandom?
   /// Until when the node may act as an owner (monotonic nanoseconds).
   var lease = UInt64.max
+  /// Milliseconds by which the machine's time is ahead of the cluster time.
+  var clockJump: UInt64 = 0
   /// Times that a core asked the cluster to note that it takes writes.
   private(set) var writesAskedFor = 0
   /// Members that cores had the cluster go on without.
@@ -182,7 +184,7 @@ final class TestNode {
   func turn(_ core: Int, _ action: (inout Core) -> Void = { _ in }) {
     turns += 1
     var lent: [UnsafeMutableRawBufferPointer] = []
-    cores[core].beginTurn(wall: wall, monotonic: monotonic, lease: lease)
+    cores[core].beginTurn(wall: wall, monotonic: monotonic, lease: lease, date: wall + clockJump)
     for client in (random?.shuffled(clients) ?? clients) where client.core == core { deliver(client, &lent) }
     if !holdsMail { readMail(core) }
     action(&cores[core])

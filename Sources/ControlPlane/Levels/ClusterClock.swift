@@ -1,3 +1,4 @@
+import Basics
 import ServerWire
 import Topology
 import Wire
@@ -10,7 +11,7 @@ import Wire
 /// cluster of feature level 0, the node uses the machine's time.
 package struct ClusterClock: Equatable, Sendable {
   /// Another clock that gains more nanoseconds than this in one step suggests that the monotonic clock was stopped.
-  private static let pauseThreshold: Int64 = 100_000_000
+  private static let pauseThreshold: Int64 = ClockLag.pauseThreshold * 1_000_000
 
   /// The cluster time and the machine's time, each minus the monotonic time, in nanoseconds.
   package private(set) var offset: Int64

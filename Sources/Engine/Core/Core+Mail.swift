@@ -147,7 +147,7 @@ extension Core {
       PlainRequest.read(request, into: operation)
       let (key, sender) = (operation.pointee.key, Int(request.pointee.sender))
       if !request.pointee.isPut {
-        if operations.queue.backlog.isEmpty, let record = shard.store.find(key, now: wall, hint: hint),
+        if operations.queue.backlog.isEmpty, let record = shard.store.find(key, now: shard.latestWall, hint: hint),
           record.plainContent(limits) != nil
         {
           let staleness = shard.isReplicated ? shard.staleness(of: key.partition) : .none

@@ -117,6 +117,8 @@ package struct Core: ~Copyable {
     shard.metrics.longestTurn = longestTurn
     shard.store.updateQuota()
     renewLease(until: lease)
+    shard.turn.clockLag.observe(
+      cluster: wall, machine: now ?? wall, monotonic: monotonic / 1_000_000, hasLease: hasLease)
     if !shard.store.leases.isEmpty, !shard.isReplicated { shard.store.leases.noteTurn(now: wall) }
   }
 

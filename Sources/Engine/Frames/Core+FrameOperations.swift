@@ -199,7 +199,7 @@ extension Core {
     let partition = operation.pointee.key.partition
     if operation.pointee.kind == .get {
       guard operations.queue.admits(read: operation, from: entry.pointee.connection), !operation.pointee.key.isCached,
-        let record = shard.store.find(operation.pointee.key, now: wall, hint: hint),
+        let record = shard.store.find(operation.pointee.key, now: shard.latestWall, hint: hint),
         replies.writeFound(record, partition, entry, &connections, &shard)
       else {
         return run(operation, entry)

@@ -125,7 +125,8 @@ extension Core {
       start(&place, connection, PlainHead.maximumCount)
     }
     guard operations.queue.admits(read: operation, from: connection),
-      let record = shard.store.find(operation.pointee.key, now: wall, hint: requests.fetches[position].slot),
+      let record = shard.store.find(
+        operation.pointee.key, now: shard.latestWall, hint: requests.fetches[position].slot),
       respondPlainly(&place, operation, record)
     else {
       finish(&place)
@@ -140,7 +141,7 @@ extension Core {
     _ request: UnsafeMutablePointer<BatchEntry>
   ) {
     request.initialize(to: BatchEntry(plain: operation.pointee.kind, connection, started: monotonic))
-    if operations.queue.admits(read: operation, from: connection) {
+    if operations.queue.admits(read: operation, from: connection), !shard.mayLag {
       return respond(connection, request, execute(operation))
     }
     request.pointee.core = Int32(truncatingIfNeeded: index)

@@ -50,6 +50,9 @@ extension Keyspace {
       guard shard.cluster.permits(.listings) else { return OperationResult(.needs(.listings)) }
       guard ListingTerms(operation.pointee.body) != nil else { return OperationResult(.badListing) }
     }
+    if shard.mayLag, shard.partitions.contains(where: { shard.listingDependsOnLag($0) }) {
+      return OperationResult(.expiryUnknown)
+    }
     let key = operation.pointee.key
     let map = UnsafeRawBufferPointer(start: key.map, count: key.mapCount)
     var keys: [UInt8] = []

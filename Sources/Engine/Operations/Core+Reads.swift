@@ -127,7 +127,7 @@ extension Shard {
   @inline(__always)
   func mayWait(_ operation: UnsafePointer<Operation>) -> Bool {
     operation.pointee.kind.isWrite || (operation.pointee.hasOptions && isDemanding(operation))
-      || (!cluster.hasLease && operation.pointee.key.isCached)
+      || (!cluster.hasLease && (operation.pointee.key.isCached || mayLag && dependsOnLag(operation)))
   }
 
   @inline(never)

@@ -79,6 +79,7 @@ extension Core {
     }
     guard shard.isReplicated else { return executeHere(operation) }
     if key.isCached, let problem = shard.cacheRefusal(key.partition) { return OperationResult(problem) }
+    if shard.mayLag, shard.dependsOnLag(operation) { return OperationResult(.expiryUnknown) }
     var result = executeHere(operation)
     result.staleness = shard.staleness(of: key.partition)
     guard key.isCached else { return result }

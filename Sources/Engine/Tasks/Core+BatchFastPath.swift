@@ -36,7 +36,7 @@ extension Core {
       head = BatchResults.Head(status: stored.status, revision: stored.revision(in: key.partition))
     } else {
       guard operations.queue.admits(read: operation, from: client),
-        let record = shard.store.find(key, now: wall, hint: hint), !record.isTouched,
+        let record = shard.store.find(key, now: shard.latestWall, hint: hint), !record.isTouched,
         record.value.count &+ BatchResults.Head.maximumCount <= limit &- results.byteCount
       else { return false }
       let staleness: Staleness = shard.isReplicated ? shard.staleness(of: key.partition) : .none

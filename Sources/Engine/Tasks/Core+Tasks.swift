@@ -99,6 +99,9 @@ extension Core {
   }
 
   private mutating func list(_ slice: FrameListing, _ query: CoreQuery) -> OperationResult {
+    if shard.mayLag, shard.partitions.contains(where: { shard.listingDependsOnLag($0) }) {
+      return OperationResult(.expiryUnknown)
+    }
     // Another core may have routed it to a copy that has been emptied. An empty page has it routed again.
     var page = ListingPage(slots: 1, partition: slice.partition, tag: slice.tag)
     var keys: [UInt8] = []

@@ -105,5 +105,7 @@ extension SimulationOptions {
     401725,
     // Two clusters with writes, neither of them ready: the operator must follow the warning.
     701123,
+    // A node whose monotonic clock had stopped showed a value that had expired during the pause.
+    921799,
   ]
 }

@@ -44,6 +44,7 @@ struct RangeSlice {
     }
     let foreign: PartitionSet = query.partitions.subtracting(shard.cluster.routes.owned)
     page.missing = query.needsOwners ? foreign : query.partitions.subtracting(shard.cluster.routes.readable)
+    if shard.mayLag { query.partitions.visit { if shard.listingDependsOnLag($0) { page.missing.insert($0) } } }
     if shard.isReplicated { page.staleness = !shard.cluster.hasLease ? .cutOff : foreign.isEmpty ? .none : .replica }
   }
 

@@ -1,0 +1,30 @@
+/// How far the cluster time may lag after a pause that stopped the monotonic clock.
+///
+/// The machine's time gains on the monotonic time both in such a pause and when it is set forward. Only a new lease,
+/// which comes with the cluster time, tells which it was. Until then, nobody knows whether a value that expires within
+/// the lag is still alive.
+package struct ClockLag: Equatable, Sendable {
+  /// A clock that gains more milliseconds than this on the monotonic clock suggests a pause.
+  package static var pauseThreshold: Int64 { 100 }
+
+  /// The upper bound of the lag. It is 0 while the node has a lease, or has no evidence of a pause.
+  package private(set) var milliseconds: UInt64 = 0
+  /// The machine's time minus the monotonic time, and minus the cluster time, in the last turn with a lease.
+  private var monotonicOffset: Int64 = .max / 2
+  private var clusterOffset: UInt64 = 0
+
+  package init() {}
+
+  /// Takes the clocks at the start of a turn, all in milliseconds.
+  @inline(__always)
+  package mutating func observe(cluster: UInt64, machine: UInt64, monotonic: UInt64, hasLease: Bool) {
+    let offset: Int64 = Int64(bitPattern: machine &- monotonic)
+    if hasLease {
+      (milliseconds, monotonicOffset, clusterOffset) = (0, offset, machine &- cluster)
+    } else if offset > monotonicOffset &+ Self.pauseThreshold {
+      milliseconds = UInt64(max(0, Int64(bitPattern: machine &- clusterOffset &- cluster)))
+    } else {
+      milliseconds = 0
+    }
+  }
+}
