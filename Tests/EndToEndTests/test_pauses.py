@@ -84,6 +84,20 @@ def test_a_resumed_node_does_not_use_a_lease_from_before_its_pause(cluster, mach
 
 
 @pytest.mark.alone
+def test_a_resumed_node_shows_no_value_that_expired_during_its_pause(cluster, machines):
+    node = cluster.goose()
+    assert node.call("PUT", "/lasting?ttl=1h&w=all", "v").status == 201
+    assert node.call("PUT", "/short?ttl=1900ms&w=all", "v").status == 201
+    with paused([node], 0.05):
+        began = time.monotonic()
+        cluster.network.isolate(node.host)
+        lasts(max(0, began + 2 - time.monotonic()))
+        set_back(machines[node], 2, 0)
+    assert node.call("GET", "/lasting").status == 200
+    # 404 if the pause took so much longer than 2 s that the value has expired by the node's own time.
+    assert node.call("GET", "/short").status in (503, 404)
+
+
 def test_a_pause_of_all_nodes_causes_no_failover(cluster):
     cluster.cores = 2
     nodes = cluster.start_in_step("--expect", "3")
