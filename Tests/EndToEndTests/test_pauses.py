@@ -72,14 +72,19 @@ def test_keys_expire_on_time_after_a_pause_that_stopped_the_clock(cluster, machi
             until(lambda other=other, key=f"/lock{number}": other.call("GET", key).status == 200, "the lock exists", 2)
 
 
-def test_a_resumed_node_does_not_use_a_lease_from_before_its_pause(cluster, machines):
-    node = cluster.goose()
-    assert node.call("PUT", "/key", "v").status == 201
+def pause_and_isolate(cluster, machines, node):
+    """Pauses a node for 2 s, which its monotonic clock misses. It resumes cut off from the others."""
     with paused([node], 0.05):
         began = time.monotonic()
         cluster.network.isolate(node.host)
         lasts(max(0, began + 2 - time.monotonic()))
         set_back(machines[node], 2, 0)
+
+
+def test_a_resumed_node_does_not_use_a_lease_from_before_its_pause(cluster, machines):
+    node = cluster.goose()
+    assert node.call("PUT", "/key", "v").status == 201
+    pause_and_isolate(cluster, machines, node)
     assert node.call("GET", "/readyz").status == 503
 
 
@@ -88,11 +93,7 @@ def test_a_resumed_node_shows_no_value_that_expired_during_its_pause(cluster, ma
     node = cluster.goose()
     assert node.call("PUT", "/lasting?ttl=1h&w=all", "v").status == 201
     assert node.call("PUT", "/short?ttl=1900ms&w=all", "v").status == 201
-    with paused([node], 0.05):
-        began = time.monotonic()
-        cluster.network.isolate(node.host)
-        lasts(max(0, began + 2 - time.monotonic()))
-        set_back(machines[node], 2, 0)
+    pause_and_isolate(cluster, machines, node)
     assert node.call("GET", "/lasting").status == 200
     # 404 if the pause took so much longer than 2 s that the value has expired by the node's own time.
     assert node.call("GET", "/short").status in (503, 404)
