@@ -28,13 +28,16 @@ struct ClockLagTests {
       lag.observe(cluster: cluster, machine: machine, monotonic: monotonic, hasLease: hasLease)
       return lag.milliseconds
     }
-    #expect(observe(40_000, 50_000, 0) == 0, "before the first lease")
+    #expect(observe(40_000, 50_000, 0) == 0, "the first turn")
     #expect(observe(41_000, 51_000, 1000, hasLease: true) == 0)
     #expect(observe(42_000, 52_100, 2000) == 0, "within the threshold")
-    #expect(observe(42_000, 55_000, 2000) == 3000)
-    #expect(observe(44_990, 55_000, 2000) == 10, "a report has arrived")
-    #expect(observe(45_010, 55_000, 2000) == 0)
+    #expect(observe(42_000, 55_100, 2000) == 3000)
+    #expect(observe(44_990, 55_100, 2000) == 10, "a report has arrived")
+    #expect(observe(45_010, 55_100, 2000) == 0)
     #expect(observe(45_010, 10_000, 2000) == 0, "the clock was set back")
+    #expect(observe(45_010, 16_000, 2000) == 6000, "that does not hide a later pause")
+    #expect(observe(45_010, 10_000, 2000) == 6000, "nor an earlier one")
+    #expect(observe(45_010, 11_000, 2000) == 7000, "pauses add up")
     #expect(observe(45_010, 90_000, 2000, hasLease: true) == 0)
     #expect(observe(46_010, 91_000, 3000) == 0, "the lease has explained the jump")
   }
@@ -75,5 +78,49 @@ struct ClockLagTests {
     cluster.advance(200)
     #expect(reader.takeAnswers().map(\.text) == ["1"])
     #expect(lister.takeAnswers().first?.text.contains("\"\(short)\"") == true)
+  }
+
+  @Test("listings that show no such value are answered", arguments: [0, 1], [1, 2])
+  func unaffectedListings(node: Int, cores: Int) {
+    let (cluster, short, _) = cluster(cores: cores)
+    for path in ["config/a", "mixed/a", "mixed/b?ttl=1m", "lapsed/a", "lapsed/b?ttl=5s"] {
+      #expect(send(cluster, 0, "PUT", "/v1/maps/\(path)", "1").first?.status == 201)
+    }
+    cluster.advance(100)
+    jump(cluster.nodes[node])
+    cluster.advance(30_000)
+    for path in ["config", "config?order=key", "config?values=true", "mixed?prefix=a", "lapsed"] {
+      let answer = send(cluster, node, "GET", "/v1/maps/\(path)").first
+      #expect(answer?.status == 200 && answer?.text.contains("\"a\"") == true, "\(path)")
+      #expect(answer?.text.contains("\"b\"") == false, "\(path)")
+    }
+    for path in ["mixed", "mixed?order=key", "mixed?values=true", "default?prefix=\(short)"] {
+      let answer = send(cluster, node, "GET", "/v1/maps/\(path)").first
+      #expect(answer?.status == 503 && answer?.text.contains("was paused") == true, "\(path)")
+    }
+  }
+
+  @Test("the same holds for messages that may be past the age limit of their log", arguments: [0, 1])
+  func messages(node: Int) {
+    let (cluster, _, _) = cluster()
+    for (log, age) in [("short", "1m"), ("long", "24h")] {
+      #expect(send(cluster, 0, "PUT", "/v1/logs/\(log)", "{\"keep\":{\"age\":\"\(age)\"}}").first?.status == 200)
+      #expect(send(cluster, 0, "POST", "/v1/logs/\(log)", "message").first?.status == 201)
+    }
+    cluster.advance(200)
+    jump(cluster.nodes[node])
+    let reader = cluster.nodes[node].connect()
+    reader.send(request("GET", "/v1/logs/short/1?read=local"))
+    cluster.advance(200)
+    #expect(reader.takeAnswers().isEmpty)
+    cluster.nodes[node].lease = .max
+    cluster.advance(200)
+    #expect(reader.takeAnswers().map(\.text) == ["message"])
+
+    (cluster.nodes[node].clockJump, cluster.nodes[node].lease) = (7_200_000, 0)
+    cluster.advance(30_000)
+    for (path, status) in [("short?", 503), ("short/1?", 503), ("short?from=2&", 200), ("long/1?", 200)] {
+      #expect(send(cluster, node, "GET", "/v1/logs/\(path)read=local").first?.status == status, "\(path)")
+    }
   }
 }

@@ -15,11 +15,14 @@ struct ListingPage {
   var isCut = false
   /// Work beyond `slots`, in the same unit. It ends a slice, but does not count toward the limit of a page.
   var extraWork: Int = 0
+  /// Whether one of its records may have expired during a pause.
+  var dependsOnLag: Bool = false
 
   var work: Int { Int(slots) + extraWork }
 
   /// The page's head as a `FrameListing`, followed by its keys or records.
   func result(_ body: [UInt8], _ scratch: inout Scratch) -> OperationResult {
+    guard !dependsOnLag else { return OperationResult(.expiryUnknown) }
     var head = [UInt8](repeating: 0, count: FrameListing.count)
     let listing = FrameListing(partition: partition, end: isCut ? 1 : 0, tag: tag, keys: keys, slots: slots)
     head.withUnsafeMutableBytes { listing.write(to: $0.baseAddress!) }
@@ -49,9 +52,6 @@ extension Keyspace {
     if operation.pointee.kind == .listValues {
       guard shard.cluster.permits(.listings) else { return OperationResult(.needs(.listings)) }
       guard ListingTerms(operation.pointee.body) != nil else { return OperationResult(.badListing) }
-    }
-    if shard.mayLag, shard.partitions.contains(where: { shard.listingDependsOnLag($0) }) {
-      return OperationResult(.expiryUnknown)
     }
     let key = operation.pointee.key
     let map = UnsafeRawBufferPointer(start: key.map, count: key.mapCount)
@@ -90,6 +90,7 @@ extension Keyspace {
       page.extraWork += records.sortedSlots + records.count * Self.matchCost
       for index in 0..<records.count {
         guard isListed(records[index], in: PartitionID(hash: records[index].hash), shard) else { continue }
+        if shard.dependsOnLag(records[index]) { page.dependsOnLag = true }
         if !text.isEmpty { text.append(UInt8(ascii: ",")) }
         Wire.appendJSONString(records[index].key, to: &text)
       }
@@ -156,6 +157,7 @@ extension Keyspace {
       for index in 0..<records.count {
         let record = records[index]
         guard isListed(record, in: PartitionID(hash: record.hash), shard) else { continue }
+        if shard.dependsOnLag(record) { page.dependsOnLag = true }
         if isSorted {
           if first.add(record) { page.extraWork += Self.sortCost }
         } else {

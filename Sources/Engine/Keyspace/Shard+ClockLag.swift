@@ -10,18 +10,30 @@ extension Shard {
   /// The latest that the cluster time can be.
   @inline(__always) var latestWall: UInt64 { wall &+ turn.clockLag.milliseconds }
 
+  /// Whether a record is alive at `wall`, but may have expired by the other nodes' time.
+  @inline(__always)
+  func dependsOnLag(_ record: RecordView) -> Bool {
+    mayLag && store.hasExpired(record, at: latestWall) && !record.isExpired(at: wall)
+  }
+
   /// Whether the answer to a read depends on how far the cluster time lags.
   @inline(never)
   func dependsOnLag(_ operation: UnsafePointer<Operation>) -> Bool {
-    guard operation.pointee.kind.readsOneKey, let record: RecordView = store.peek(operation.pointee.key) else {
-      return false
+    let key: KeyRef = operation.pointee.key
+    if operation.pointee.kind == .readMessages {
+      return messagesDependOnLag(of: key, from: (operation.pointee.options.range ?? FrameRange()).from)
     }
-    return store.hasExpired(record, at: latestWall) && !record.isExpired(at: wall)
+    guard operation.pointee.kind.readsOneKey, let record: RecordView = store.peek(key) else { return false }
+    return dependsOnLag(record)
   }
 
-  /// Whether a listing of the partition may depend on it.
-  func listingDependsOnLag(_ partition: Int) -> Bool {
-    mayLag && store.mayHaveExpiry(in: PartitionID(UInt16(partition)), until: latestWall)
+  /// Whether the first message of a read may be older than the log's age limit.
+  private func messagesDependOnLag(of key: KeyRef, from position: UInt64) -> Bool {
+    guard let log = store.messageLog(key.name, in: key.partition) else { return false }
+    let settings: LogSettings = store.logSettings(key)
+    let end: UInt64 = max(store.committedEnd(of: log, in: key.partition), settings.first)
+    let firstCertain: UInt64 = store.firstKept(log, settings, end: end, now: latestWall)
+    return firstCertain > store.firstKept(log, settings, end: end, now: wall) && firstCertain - settings.base > position
   }
 }
 

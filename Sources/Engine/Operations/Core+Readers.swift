@@ -101,7 +101,10 @@ extension Core {
     }
     let partition = operation.pointee.key.partition
     if operation.pointee.options.readLevel == .local, shard.cluster.routes.table[Int(partition.rawValue)].isReadable {
-      return execute(operation)
+      let result: OperationResult = execute(operation)
+      guard mayHold(result, operation) else { return result }
+      hold(result, operation, target(&self))
+      return nil
     }
     if let problem = shard.refusalOfReading(partition) {
       let refusal = operation.pointee.isRelayed ? shard.wrongOwner(partition) : OperationResult(problem)

@@ -5,12 +5,6 @@ extension Store {
   /// none. When `maintain` has something to do.
   package var nextExpiry: UInt64 { isPassive ? .max : due[1] }
 
-  /// False only if no record of the partition expires at or before `time`.
-  func mayHaveExpiry(in id: PartitionID, until time: UInt64) -> Bool {
-    let p: UnsafeMutablePointer<Partition> = partition(id)
-    return p.pointee.expiring > 0 && min(p.pointee.heap.earliest, p.pointee.oldHeap.earliest) <= time
-  }
-
   /// Notes that a record with this expiry became alive. `isKnown`: it replaces one that would have expired no later,
   /// whose entry serves it too. So renewing a time to live does not touch the heap.
   @inline(never)

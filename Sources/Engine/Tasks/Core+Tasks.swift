@@ -82,7 +82,9 @@ extension Core {
       else {
         return OperationResult(.overloaded)
       }
-      var page: RangePage = RangeSlice.read(range, keyspace, &shard)
+      guard var page: RangePage = RangeSlice.read(range, keyspace, &shard) else {
+        return OperationResult(.expiryUnknown)
+      }
       operations.confirm(&page, of: range, for: Requester(reply: target, core: core), &replicator, &shard)
       return OperationResult(value: shard.turn.scratch.copy(page.encoded))
     case .activity:
@@ -99,9 +101,6 @@ extension Core {
   }
 
   private mutating func list(_ slice: FrameListing, _ query: CoreQuery) -> OperationResult {
-    if shard.mayLag, shard.partitions.contains(where: { shard.listingDependsOnLag($0) }) {
-      return OperationResult(.expiryUnknown)
-    }
     // Another core may have routed it to a copy that has been emptied. An empty page has it routed again.
     var page = ListingPage(slots: 1, partition: slice.partition, tag: slice.tag)
     var keys: [UInt8] = []

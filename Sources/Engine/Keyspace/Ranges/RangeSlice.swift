@@ -7,6 +7,7 @@ struct RangeSlice {
   private let query: RangeQuery
   private let map: UnsafeRawBufferPointer
   private var page: RangePage = RangePage()
+  private var dependsOnLag: Bool = false
   /// In the units of `TurnBudget`.
   private var work: Int = 0
   private let maximumWork: Int
@@ -20,8 +21,8 @@ struct RangeSlice {
   /// A prefix with more keys on a shard gets a numeric index of its own.
   private static var maximumSorted: Int { 256 }
 
-  /// The partitions of the query must be the shard's.
-  static func read(_ query: RangeQuery, _ keyspace: borrowing Keyspace, _ shard: inout Shard) -> RangePage {
+  /// The partitions of the query must be the shard's. Returns nil if a record may have expired during a pause.
+  static func read(_ query: RangeQuery, _ keyspace: borrowing Keyspace, _ shard: inout Shard) -> RangePage? {
     // A spent turn still answers small queries.
     var slice: RangeSlice = RangeSlice(
       query: query, map: shard.turn.scratch.copy(query.map),
@@ -30,7 +31,7 @@ struct RangeSlice {
     slice.checkPartitions(shard)
     if slice.page.missing.isEmpty, shard.store.mayHaveKeys(of: slice.map) { slice.execute(keyspace, &shard) }
     shard.turn.budget.charge(slice.work)
-    return slice.page
+    return slice.dependsOnLag ? nil : slice.page
   }
 
   private init(query: RangeQuery, map: UnsafeRawBufferPointer, maximumWork: Int, maximumBytes: Int) {
@@ -44,7 +45,6 @@ struct RangeSlice {
     }
     let foreign: PartitionSet = query.partitions.subtracting(shard.cluster.routes.owned)
     page.missing = query.needsOwners ? foreign : query.partitions.subtracting(shard.cluster.routes.readable)
-    if shard.mayLag { query.partitions.visit { if shard.listingDependsOnLag($0) { page.missing.insert($0) } } }
     if shard.isReplicated { page.staleness = !shard.cluster.hasLease ? .cutOff : foreign.isEmpty ? .none : .replica }
   }
 
@@ -96,6 +96,7 @@ struct RangeSlice {
     if page.kind == .scanned, query.order.position(of: record).map(query.includes) != true { return }
     page.count += 1
     guard !query.isCount else { return }
+    if shard.dependsOnLag(record) { dependsOnLag = true }
     if page.kind == .scanned { work += Self.sortCost }
     keyspace.append(record, withValue: query.showsValues || query.order.isNumeric, to: &page.records, &shard)
   }
