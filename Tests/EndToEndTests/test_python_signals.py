@@ -1,5 +1,6 @@
 """Signal handlers that interrupt calls of the Python library."""
 
+import itertools
 import signal
 import socket
 import subprocess
@@ -10,6 +11,7 @@ import pytest
 
 import kvd
 from kvd._blocking import Lane
+from kvd._effects import Sleep
 from kvd._http import Parser
 from node import ROOT
 from python_client import Proxy, address
@@ -74,6 +76,30 @@ def test_a_call_that_is_interrupted_as_it_ends_does_not_keep_its_lane_busy(node,
         with pytest.raises(KeyboardInterrupt):
             values.get("k")
         assert [lane.leaders for lane in lanes] == [set()]
+
+
+@pytest.mark.parametrize("subscribe", [None, lambda wake: None], ids=["sleep", "wait"])
+def test_a_sleeping_call_can_be_interrupted_at_any_line(node, subscribe):
+    def sleep():
+        yield Sleep(0.001, subscribe)
+
+    def interrupt(frame, event, _):
+        if event == "line" and next(lines) == target:
+            raise KeyboardInterrupt
+        return interrupt
+
+    with kvd.Client(address(node)) as kv:
+        for target in itertools.count():
+            lines = itertools.count()
+            sys.settrace(interrupt)
+            try:
+                kv._runtime.run(sleep())
+                break
+            except KeyboardInterrupt:
+                pass
+            finally:
+                sys.settrace(None)
+        assert next(lines) == target > 10
 
 
 def test_a_signal_handler_can_use_a_client_that_is_connecting(proxy, space):

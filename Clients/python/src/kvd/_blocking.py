@@ -24,6 +24,7 @@ from ._effects import (
     GROUP_REQUESTS, LONG_SILENCE, MAX_IDLE, WATCH_INTERVAL, Emit, Failure, Invoke, Items, Op, Read, Request, Shield,
     Sleep, group_size)
 from ._events import logger
+from ._flag import Flag
 from ._http import ProtocolError, Response
 from ._sockets import Connection, Interruption, Scope, SilenceError, open_socket
 
@@ -208,7 +209,7 @@ class BlockingRuntime:
         if isinstance(effect, Read):
             return self._read(effect, scope)
         if isinstance(effect, Sleep) and effect.subscribe:
-            effect.subscribe((woken := threading.Event()).set)
+            effect.subscribe((woken := Flag()).set)
             return woken.wait(effect.seconds)
         if isinstance(effect, Sleep):
             return (scope or self._root).cancelled.wait(effect.seconds)

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 from ._cluster import TIMED_OUT, Address, is_ip_address
 from ._effects import MAX_IDLE
+from ._flag import Flag
 from ._http import Parser, ProtocolError, Response
 
 T = TypeVar("T")
@@ -32,7 +33,7 @@ class Scope:
     """Lets another thread interrupt an operation."""
 
     def __init__(self) -> None:
-        self.cancelled = threading.Event()
+        self.cancelled = Flag()
         # Those that only this operation uses.
         self.connections: weakref.WeakSet[Connection] = weakref.WeakSet()
         self.lock = threading.RLock()
