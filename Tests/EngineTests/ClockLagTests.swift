@@ -108,12 +108,13 @@ struct ClockLagTests {
       #expect(send(cluster, 0, "POST", "/v1/logs/\(log)", "message").first?.status == 201)
     }
     cluster.advance(200)
-    jump(cluster.nodes[node])
+    // A read that waits is retried at the owner, so that must lack its lease too.
+    cluster.nodes.forEach(jump)
     let reader = cluster.nodes[node].connect()
     reader.send(request("GET", "/v1/logs/short/1?read=local"))
     cluster.advance(200)
     #expect(reader.takeAnswers().isEmpty)
-    cluster.nodes[node].lease = .max
+    for node in cluster.nodes { node.lease = .max }
     cluster.advance(200)
     #expect(reader.takeAnswers().map(\.text) == ["message"])
 
