@@ -89,6 +89,15 @@ def test_the_furthest_copy_wins_and_a_minority_is_partial(site):
     assert nodes[0].call("DELETE", "/b?sync=true").status == 204
     until(lambda: all(b"newer" in b"".join(path.read_bytes() for path in site.files(number, "journal-*"))
                       for number in range(3)), "all journals have the write")
+
+    def is_known_as_synced():
+        """Otherwise bad bytes are a torn write, which is no damage."""
+        put(nodes[0], "/a?sync=true", b"newer")
+        segment, = site.files(0, "journal-*")
+        synced = int.from_bytes((site.folder / "0/durable").read_bytes()[:4], "little")
+        return b"newer" in segment.read_bytes()[:synced]
+
+    until(is_known_as_synced, "the first journal records that the write was synced")
     kill(nodes)
     assert converted(site, "stale", 1, 2) == converted(site, 2, 1, "stale") == ({"a": b"newer"}, "")
     assert "may have more: n0, n2" in converted(site, 1, 1)[1]
