@@ -80,6 +80,26 @@ struct ClockLagTests {
     #expect(lister.takeAnswers().first?.text.contains("\"\(short)\"") == true)
   }
 
+  @Test("a core with waiting reads passes on reads of other cores' keys")
+  func otherCores() {
+    let (cluster, _, _) = cluster(cores: 2)
+    let keys = (0..<2).map { cluster.key(of: 0, prefix: "short", core: $0) }
+    for key in keys { #expect(send(cluster, 0, "PUT", "/\(key)?ttl=1m", "1").first?.status == 201) }
+    cluster.advance(100)
+    jump(cluster.nodes[0])
+    // Each core first gets a read of its own key.
+    let readers = [(0, 0), (1, 1), (0, 1), (1, 0)].map { core, owner in
+      let reader = cluster.nodes[0].connect(core)
+      reader.send(request("GET", "/\(keys[owner])?timeout=5s"))
+      cluster.settle()
+      return reader
+    }
+    #expect(readers.allSatisfy { $0.takeAnswers().isEmpty })
+    cluster.nodes[0].lease = .max
+    cluster.advance(200)
+    for reader in readers { #expect(reader.takeAnswers().map(\.text) == ["1"]) }
+  }
+
   @Test("listings that show no such value are answered", arguments: [0, 1], [1, 2])
   func unaffectedListings(node: Int, cores: Int) {
     let (cluster, short, _) = cluster(cores: cores)

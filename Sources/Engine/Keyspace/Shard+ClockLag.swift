@@ -16,7 +16,7 @@ extension Shard {
     mayLag && store.hasExpired(record, at: latestWall) && !record.isExpired(at: wall)
   }
 
-  /// Whether the answer to a read depends on how far the cluster time lags.
+  /// Whether the answer to a read depends on how far the cluster time lags. The partition must be this shard's.
   @inline(never)
   func dependsOnLag(_ operation: UnsafePointer<Operation>) -> Bool {
     let key: KeyRef = operation.pointee.key

@@ -123,11 +123,12 @@ extension Core {
 }
 
 extension Shard {
-  /// Whether the answer to an operation may have to wait for other nodes; `isReplicated` holds.
+  /// Whether the answer to an operation may have to wait for other nodes; `isReplicated` holds. Any core may ask,
+  /// so this must not look at the store.
   @inline(__always)
   func mayWait(_ operation: UnsafePointer<Operation>) -> Bool {
     operation.pointee.kind.isWrite || (operation.pointee.hasOptions && isDemanding(operation))
-      || (!cluster.hasLease && (operation.pointee.key.isCached || mayLag && dependsOnLag(operation)))
+      || (!cluster.hasLease && (operation.pointee.key.isCached || mayLag))
   }
 
   @inline(never)

@@ -320,7 +320,9 @@ package struct Store: ~Copyable {
   /// The partition of a key's hash; it must be one of this core's.
   @inline(__always)
   func partition(_ hash: UInt64) -> UnsafeMutablePointer<Partition> {
-    partitions + (Int(PartitionID(hash: hash).rawValue) &- firstPartition)
+    let index: Int = Int(PartitionID(hash: hash).rawValue) &- firstPartition
+    assert(UInt(bitPattern: index) < UInt(bitPattern: partitionTotal), "the partition is another core's")
+    return partitions + index
   }
 
   @inline(__always)

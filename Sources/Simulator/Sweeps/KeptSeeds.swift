@@ -107,5 +107,7 @@ extension SimulationOptions {
     701123,
     // A node whose monotonic clock had stopped showed a value that had expired during the pause.
     921799,
+    // After such a pause, a core looked for a key of another core in its own store.
+    925269,
   ]
 }
