@@ -90,6 +90,8 @@ package enum Feature: CaseIterable, Sendable {
   case confirmingReads
   /// Survivors record the members that they did without: a command and a field of the topology.
   case exclusions
+  /// Removing a member raises the version of every partition's entry that named it.
+  case versionedRemovals
 
   /// The level from which on it is used.
   package var level: UInt8 {
@@ -104,7 +106,7 @@ package enum Feature: CaseIterable, Sendable {
     case .overdrafts, .readReports, .mapMemory, .syncedWrites, .snapshotRanges: 3
     case .faultReports, .advertisedAddresses, .interleavedValues, .restoreRelease, .dataHistory, .activity: 3
     case .writeFloor, .eligibleCopies, .diskSets, .rangeQueries, .reclaimedNames, .queues, .leases, .standardHTTP: 4
-    case .sessions, .deltas, .confirmingReads, .exclusions: 4
+    case .sessions, .deltas, .confirmingReads, .exclusions, .versionedRemovals: 4
     }
   }
 }

@@ -282,10 +282,11 @@ extension Topology {
       changed.insert(partition)
       if partitions[partition].owner == slot { partitions[partition].owner = nil }
       if partitions[partition].candidate == slot { partitions[partition].candidate = nil }
-      if partitions[partition].replicas.contains(slot) {
-        partitions[partition].replicas.removeAll { $0 == slot }
+      // All members must count alike, and older ones count only changes of the replicas.
+      if permits(.versionedRemovals) || partitions[partition].replicas.contains(slot) {
         partitions[partition].version += 1
       }
+      partitions[partition].replicas.removeAll { $0 == slot }
     }
     members[Int(slot)] = nil
     excluded.remove(id)

@@ -161,6 +161,20 @@ import Wire
     topology.checkInvariants()
   }
 
+  @Test("removing the last owner of a fenced partition raises its version, unless older members would not")
+  func removalOfLastOwner() {
+    for (level, increase) in [(UInt8(3), UInt32(0)), (4, 1)] {
+      var topology = three()
+      topology.level = level
+      topology.apply(voters: [id(0)], at: LogIndex(2))
+      topology.partitions[5].replicas = [0, 2]
+      topology.partitions[5].owner = 1
+      let version = topology.partitions[5].version
+      #expect(topology.apply(.removeMember(id(1)), at: LogIndex(3)) == true)
+      #expect(topology.partitions[5].owner == nil && topology.partitions[5].version == version + increase)
+    }
+  }
+
   @Test("the log orders the first write and the dissolution: only the first of them counts")
   func dissolution() {
     let other = ClusterID(high: 0, low: 1)

@@ -109,5 +109,7 @@ extension SimulationOptions {
     921799,
     // After such a pause, a core looked for a key of another core in its own store.
     925269,
+    // Removing a member changed entries of partitions without raising their versions.
+    926648,
   ]
 }
