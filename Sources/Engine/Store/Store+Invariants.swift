@@ -149,7 +149,7 @@ extension Store {
         return "slot \(index) points out of the log"
       }
       if !record.isPut || TableLayout.tag(record.hash) != tag
-        || (partition(record.hash) != p && !record.isBesideLog)
+        || (PartitionID(hash: record.hash) != id(p) && !record.isBesideLog)
       {
         return "slot \(index) points to another key"
       }
