@@ -1,5 +1,6 @@
 """Snapshots pass between this version and each release that has them."""
 
+import json
 import subprocess
 
 import pytest
@@ -28,3 +29,24 @@ def test_a_snapshot_restores_completely(start, released, tmp_path, direction):
         return values, saved.maps, saved.logs
 
     assert contents(new.call("GET", "/v1/snapshot").body) == contents(file.read_bytes())
+
+
+def test_the_steps_of_a_downgrade_keep_messages_and_settings(start, released, tmp_path):
+    """See "Downgrades" in docs/upgrades.md."""
+    if subprocess.run([released, "--version"], capture_output=True, text=True).stdout.strip() != "0.4.0":
+        pytest.skip("the steps are for 0.4.0")
+    current, older, file = start(), start(binary=released), tmp_path / "file"
+    settings = {"lease": True, "read": "linearizable", "cache-control": "max-age=60"}
+    assert current.call("PUT", "/v1/maps/bank", json.dumps({"mode": "atomic", **settings}).encode()).status == 200
+    assert current.call("PUT", "/v1/maps/bank/a", b"100").status == 201
+    assert current.call("POST", "/v1/logs/jobs?split=lines", b"one\ntwo\n").status == 201
+    assert current.call("PUT", "/v1/logs/jobs?group=workers", b"{}").status == 201
+
+    assert current.call("DELETE", "/v1/logs/jobs?group=workers").status == 204
+    assert current.call("PATCH", "/v1/maps/bank", json.dumps(dict.fromkeys(settings)).encode()).status == 200
+    subprocess.run([BINARY, "snapshot", file, "--node", current.url], check=True)
+    subprocess.run([released, "restore", file, "--to", older.url], check=True)
+
+    assert json.loads(older.call("GET", "/v1/maps/bank").body)["settings"]["mode"] == "atomic"
+    assert older.call("GET", "/v1/maps/bank/a").body == b"100"
+    assert len(json.loads(older.call("GET", "/v1/logs/jobs?from=0").body)["messages"]) == 2
