@@ -14,7 +14,7 @@ extension ControlPlane {
     parts.news.datagrams.countSent(body.kind)
     var beacon = Beacon(
       cluster: cluster, source: id, destination: destination, sequence: parts.news.sequence, body: body)
-    beacon.time = time
+    if let time { (beacon.time, beacon.timeline) = (time, clock.timeline) }
     let bytes = beacon.encoded(key: keys.first)
     parts.news.effects.append(address.map { .send($0, bytes) } ?? .broadcast(bytes))
   }

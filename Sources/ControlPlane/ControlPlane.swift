@@ -388,6 +388,7 @@ package final class ControlPlane {
       parts.raft.scalesLease = parts.hasTopology && parts.topology.permits(.scaledLeases)
       if parts.raft.role == .leader {
         if parts.hasTopology, parts.topology.level > 0 { clock.lead(cluster) }
+        if !standing.hasLease { beginTimeline(now) }
         lead(now)
         parts.raft.flush(now)
       }

@@ -14,7 +14,7 @@ package enum FeatureLevel {
 package enum Feature: CaseIterable, Sendable {
   /// The topology has each member's memory, replicas and version.
   case memberDetails
-  /// Heartbeats and their replies carry the cluster time: a flag and a field of datagrams.
+  /// Heartbeats, votes and their replies carry the cluster time and its timeline: a flag and fields of datagrams.
   case heartbeatTime
   /// A node's lease grows with its `timeoutScale`. Older leaders would not wait for its end.
   case scaledLeases

@@ -58,6 +58,23 @@ import Testing
     #expect(clock.time(now) == time - 3)
   }
 
+  @Test("a clock steps back only to a newer timeline, and only if the report cannot have been delayed that much")
+  func timelines() {
+    let (time, second, cluster) = (UInt64(1_800_000_000_000_000_000), UInt64(1_000_000_000), ControlGroup.id(0))
+    let now = 5 * second
+    var clock = ClusterClock(wall: 0, now: now)
+    clock.observe(time, timeline: 1, of: cluster, now: now)
+    let before = clock
+    clock.observe(time + second, timeline: 0, of: cluster, now: now)
+    clock.observe(time - second, timeline: 1, of: cluster, sentAfter: now, now: now)
+    clock.observe(time - second, timeline: 2, of: cluster, now: now)
+    #expect(clock == before)
+    clock.observe(time - second / 4, timeline: 2, of: cluster, sentAfter: now - second / 2, now: now)
+    #expect(clock.nanoseconds(now) == time && clock.timeline == 2)
+    clock.observe(time - second, timeline: 3, of: cluster, sentAfter: now - second / 2, now: now)
+    #expect(clock.nanoseconds(now) == time - second && clock.timeline == 3)
+  }
+
   @Test("nodes do not push each other's time forward", arguments: [3, 4] as [UInt8])
   func noFeedback(level: UInt8) {
     var group = three(level: level)

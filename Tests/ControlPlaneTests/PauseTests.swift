@@ -72,6 +72,32 @@ struct PauseTests {
     #expect(!hasFailedOver(group))
   }
 
+  @Test(
+    "a node that was cut off while the others were paused does not shorten times to live when it returns",
+    arguments: [2, 3, 5], [(0, 300, false), (0, 5000, false), (3000, 300, false), (3000, 300, true), (0, 5000, true)])
+  func returnWithLaterTime(size: Int, outage: (before: Int, after: Int, stopsWallClock: Bool)) {
+    var group = cluster(Array(repeating: 1, count: size))
+    let others = 0..<size - 1
+    pause([size - 1], outage.before, &group)
+    pause(Set(0..<size), 12_000, &group)
+    for node in others {
+      group.missed[node] += 12_000_000_000
+      if outage.stopsWallClock { group.ahead[node] = -12_000 }
+    }
+    pause([size - 1], outage.after, &group)
+    #expect(group.nodes[0].holdsLease(group.monotonic(0)))
+    let granted = group.time(0)
+    for elapsed in stride(from: UInt64(10), through: 12_000, by: 10) {
+      group.run(milliseconds: 10)
+      let holders = (0..<size).filter { group.nodes[$0].holdsLease(group.monotonic($0)) }
+      guard holders.allSatisfy({ group.time($0) == granted + elapsed }), elapsed < 12_000 || holders.count == size
+      else {
+        Issue.record("after \(elapsed) ms, the nodes \(holders) count \(holders.map { group.time($0) - granted })")
+        break
+      }
+    }
+  }
+
   @Test("a pause of all nodes causes no failover, whichever resumes first", arguments: [700, 3000, 60_000], [0, 1])
   func commonPause(milliseconds: Int, first: Int) {
     var group = cluster([1, 1, 1])

@@ -72,6 +72,23 @@ def test_keys_expire_on_time_after_a_pause_that_stopped_the_clock(cluster, machi
             until(lambda other=other, key=f"/lock{number}": other.call("GET", key).status == 200, "the lock exists", 2)
 
 
+@pytest.mark.extended
+def test_a_node_that_missed_a_pause_of_the_others_does_not_shorten_a_lock(cluster, machines):
+    absent, *majority = machines
+    cluster.network.isolate(absent.host)
+    with paused(majority, 6.05):
+        for node in majority:
+            set_back(machines[node], 6, 0)
+    until(lambda: majority[0].call("PUT", "/lock?ttl=100s", "v").status < 300, "the majority resumes", 30)
+    expiry = time.monotonic() + 100
+    cluster.network.restore()
+    cluster.until_one()
+    cluster.until_in_step(list(machines))
+    for node in machines:
+        remaining = int(node.call("GET", "/lock").header("Kvd-TTL").removesuffix("ms")) / 1000
+        assert remaining == pytest.approx(expiry - time.monotonic(), abs=3)
+
+
 def pause_and_isolate(cluster, machines, node):
     """Pauses a node for 2 s, which its monotonic clock misses. It resumes cut off from the others."""
     with paused([node], 0.05):

@@ -94,7 +94,7 @@ import Testing
       term: Term(1), previousIndex: LogIndex(1), previousTerm: Term(1), commit: LogIndex(1), sentAt: 1, leaseFrom: 1,
       entries: [entry, entry])
     var timed = beacon(.election(.append(append)))
-    timed.time = 1_800_000_000_000_000_001
+    (timed.time, timed.timeline) = (1_800_000_000_000_000_001, 7)
     let key = BeaconSample.key([1])
     #expect(try Beacon(decoding: timed.encoded(key: key), key: key) == timed)
   }

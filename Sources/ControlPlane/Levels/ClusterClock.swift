@@ -9,6 +9,10 @@ import Wire
 /// A node's time is the latest that any node of its cluster has reported (Lamport 1978, "Physical Clocks"). Delayed
 /// messages and stopped clocks both make a report too early, never too late. Before the first report, and so in a
 /// cluster of feature level 0, the node uses the machine's time.
+///
+/// If the clocks of a majority stop while another node is cut off, that node returns with a later time. Adopting it
+/// would cut short every time to live that was granted meanwhile. So a leader begins a new *timeline* when it continues
+/// without having heard from everybody. Reports of older timelines are ignored, and their senders step back.
 package struct ClusterClock: Equatable, Sendable {
   /// Another clock that gains more nanoseconds than this in one step suggests that the monotonic clock was stopped.
   private static let pauseThreshold: Int64 = ClockLag.pauseThreshold * 1_000_000
@@ -18,6 +22,8 @@ package struct ClusterClock: Equatable, Sendable {
   private var wallOffset: Int64
   /// The cluster whose time this is; nil while it is the machine's.
   private(set) var cluster: ClusterID?
+  /// The number of the timeline that this clock follows. It is 0 below feature level 4.
+  private(set) var timeline: UInt32 = 0
 
   /// - Parameter wall: the machine's time, in milliseconds since 1970.
   init(wall: UInt64, now: UInt64) {
@@ -45,14 +51,29 @@ package struct ClusterClock: Equatable, Sendable {
   }
 
   /// Takes the time that a node of `source` has reported, in nanoseconds. Returns whether it suggests a pause.
+  ///
+  /// - Parameter sentAfter: a recent reading of this node's monotonic clock that precedes the report, if one is known.
   @discardableResult
-  mutating func observe(_ time: UInt64, of source: ClusterID, now: UInt64) -> Bool {
+  mutating func observe(
+    _ time: UInt64, timeline reported: UInt32 = 0, of source: ClusterID, sentAfter: UInt64? = nil, now: UInt64
+  ) -> Bool {
     guard time <= UInt64(Int64.max) else { return false }
     let gain = Int64(bitPattern: time &- nanoseconds(now))
     let isFirst = exchange(&cluster, with: source) != source
-    if isFirst || gain > 0 { offset &+= gain }
+    guard isFirst || reported >= timeline else { return false }
+    var isAhead: Bool = false
+    if !isFirst, reported > timeline, gain < -Self.pauseThreshold {
+      // Either this clock is ahead, or the message was delayed. Only a bound on the delay tells which.
+      guard let sentAfter else { return false }
+      isAhead = time < nanoseconds(sentAfter)
+    }
+    timeline = reported
+    if isFirst || isAhead || gain > 0 { offset &+= gain }
     return !isFirst && gain > Self.pauseThreshold
   }
+
+  /// Makes this clock's time take precedence over that of nodes which have not heard from it.
+  fileprivate mutating func beginTimeline() { if timeline < .max { timeline += 1 } }
 
   /// Starts the time of a new cluster, which its proposer decides. Both arguments are in milliseconds.
   ///
@@ -78,19 +99,48 @@ extension ControlPlane {
 
   /// Takes the time in a datagram, if it has one.
   func observeTime(of beacon: Beacon, _ now: UInt64) {
-    var time = beacon.time
+    var (time, timeline): (UInt64?, UInt32) = (beacon.time, beacon.timeline)
     if beacon.body.kind == .hello, case .hello(let hello) = beacon.body {
       // Older versions may round up. Following that would make two nodes push each other forward.
       time = hello.notes.time.map { ($0 &- 1) &* ClusterSettings.millisecond }
+      timeline = hello.notes.timeline
     }
-    if let time, clock.observe(time, of: beacon.cluster, now: now), parts.hasRaft { parts.raft.dropLeases(now) }
+    guard let time else { return }
+    let sentAfter: UInt64? = timeline > clock.timeline ? leaseStart(in: beacon.body, now) : nil
+    if clock.observe(time, timeline: timeline, of: beacon.cluster, sentAfter: sentAfter, now: now), parts.hasRaft {
+      parts.raft.dropLeases(now)
+    }
   }
 
-  /// The time to send with a message. Every message that can renew a lease carries it.
+  /// The reading of this node's clock from which a message can renew its lease; nil unless it is recent enough for
+  /// that. So no node gets a lease without its timeline.
+  private func leaseStart(in body: BeaconBody, _ now: UInt64) -> UInt64? {
+    let start: UInt64 =
+      switch body {
+      case .election(.append(let request)): request.leaseFrom
+      case .election(.appendReply(let reply)): reply.sentAt
+      default: 0
+      }
+    return start > 0 && start <= now && now - start < settings.lease ? start : nil
+  }
+
+  /// Begins a timeline if this node leads with a lease. Call it when the lease begins, as it does after a suspected
+  /// pause, and when a member goes down, which would miss a pause that nobody suspects.
+  func beginTimeline(_ now: UInt64) {
+    guard sendsTime, parts.raft.leads(now), parts.raft.holdsLease(now) else { return }
+    clock.beginTimeline()
+  }
+
+  private var sendsTime: Bool {
+    clock.cluster == cluster && parts.hasTopology && parts.topology.permits(.heartbeatTime)
+  }
+
+  /// The time to send with a message. Every message that can renew a lease carries it. So do votes, so that a new
+  /// leader has the time of all voters that it can reach before it begins a timeline.
   func timestamp(for message: ElectionMessage, _ now: UInt64) -> UInt64? {
-    guard clock.cluster == cluster, parts.hasTopology, parts.topology.permits(.heartbeatTime) else { return nil }
+    guard sendsTime else { return nil }
     switch message {
-    case .append, .appendReply: return clock.nanoseconds(now)
+    case .append, .appendReply, .voteRequest, .voteReply: return clock.nanoseconds(now)
     default: return nil
     }
   }

@@ -9,7 +9,7 @@ extension ControlPlane {
   func helloNotes(_ now: UInt64) -> HelloNotes {
     let level = parts.hasTopology ? parts.topology.level : 0
     var notes = HelloNotes(level: settings.level, clusterLevel: level)
-    if clock.cluster == cluster { notes.time = clock.time(now) }
+    if clock.cluster == cluster { (notes.time, notes.timeline) = (clock.time(now), clock.timeline) }
     notes.hasOnlyRestoredData = parts.hasTopology && parts.topology.hasOnlyRestoredData
     notes.isLeaving = isLeaving
     notes.requiresDirectory = parts.hasTopology && parts.topology.requiresDirectories

@@ -64,6 +64,8 @@ package struct Beacon: Equatable, Sendable {
   package let body: BeaconBody
   /// The sender's cluster time, in nanoseconds since 1970. Nodes below feature level 4 reject a datagram that has it.
   package var time: UInt64?
+  /// The timeline that `time` belongs to; see `ClusterClock`.
+  package var timeline: UInt32 = 0
 
   package init(cluster: ClusterID, source: NodeID, destination: NodeID, sequence: UInt64 = 1, body: BeaconBody) {
     self.cluster = cluster
@@ -99,7 +101,10 @@ package struct Beacon: Equatable, Sendable {
     ]
     withUnsafeBytes(of: head) { writer.bytes.append(contentsOf: $0) }
     body.write(to: &writer)
-    if let time { writer.u64(time) }
+    if let time {
+      writer.u64(time)
+      writer.u32(timeline)
+    }
     let count = writer.bytes.count + (key == nil ? Beacon.tailCount : Beacon.sealCount)
     precondition(count <= Beacon.maximumCount, "a datagram of \(count) bytes")
     writer.bytes[6] = UInt8(truncatingIfNeeded: count)
@@ -138,7 +143,7 @@ package struct Beacon: Equatable, Sendable {
     destination = try reader.id()
     sequence = try reader.u64()
     body = try BeaconBody(kind, &reader)
-    if flags & Beacon.timed != 0 { time = try reader.u64() }
+    if flags & Beacon.timed != 0 { (time, timeline) = (try reader.u64(), try reader.u32()) }
     try reader.finish()
     guard source != .none, sequence > 0 else { throw .malformed }
   }

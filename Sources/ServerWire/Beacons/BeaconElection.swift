@@ -103,7 +103,7 @@ package struct AppendRequest: Equatable, Sendable {
   }
 
   /// Bytes of entries in one datagram at most, their overhead included.
-  package static let maximumEntries = 1092
+  package static let maximumEntries = 1090
 }
 
 /// Answers an `AppendRequest`, and asks for a lease.

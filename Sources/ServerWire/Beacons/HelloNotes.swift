@@ -13,6 +13,8 @@ package struct HelloNotes: Equatable, Sendable {
   /// The time of the sender's cluster, in milliseconds since 1970; nil if it has no time of its own. A seeker with a
   /// journal announces the time with which its cluster would resume.
   package var time: UInt64?
+  /// The timeline that `time` belongs to; see `ClusterClock`.
+  package var timeline: UInt32 = 0
 
   /// The files of a seeker that has any, or has a data directory. Of a member: the one that its cluster awaits.
   package var offer: SnapshotOffer?
@@ -50,6 +52,7 @@ package struct HelloNotes: Equatable, Sendable {
   private static let runEnd: UInt64 = 11
   private static let keys: UInt64 = 12
   private static let divergence: UInt64 = 13
+  private static let timeline: UInt64 = 14
 
   /// What stands for the notes in the list of seekers: nothing where there is nothing to say.
   var ids: [NodeID] {
@@ -57,7 +60,8 @@ package struct HelloNotes: Equatable, Sendable {
     let state: UInt64 = (hasOnlyRestoredData ? 1 : 0) | (isLeaving ? 2 : 0) | (requiresDirectory ? 4 : 0)
     let levels = HelloNotes.id(
       HelloNotes.levels, UInt64(level) | UInt64(clusterLevel) << 8 | state << 16 | UInt64(origin) << 32)
-    let common = [levels] + (time.map { [HelloNotes.id(HelloNotes.clock, $0)] } ?? [])
+    var common = [levels] + (time.map { [HelloNotes.id(HelloNotes.clock, $0)] } ?? [])
+    if timeline > 0 { common.append(HelloNotes.id(HelloNotes.timeline, UInt64(timeline))) }
     guard let offer else { return common }
     var flags: UInt64 = (offer.isWaiting ? 1 : 0) | (offer.isOutdated ? 2 : 0) | (offer.isForced ? 4 : 0)
     flags |= (offer.isForeign ? 8 : 0) | UInt64(offer.run) << 8
@@ -103,6 +107,7 @@ package struct HelloNotes: Equatable, Sendable {
       requiresDirectory = id.low >> 18 & 1 != 0
       origin = UInt32(id.low >> 32)
     case HelloNotes.clock: time = id.low
+    case HelloNotes.timeline: timeline = UInt32(truncatingIfNeeded: id.low)
     case HelloNotes.offerHead:
       var head = SnapshotOffer()
       head.file.generation = UInt32(truncatingIfNeeded: id.low)

@@ -111,5 +111,7 @@ extension SimulationOptions {
     925269,
     // Removing a member changed entries of partitions without raising their versions.
     926648,
+    // A node that was cut off during a pause of the others returned with a later time, and a lock expired early.
+    931726,
   ]
 }
