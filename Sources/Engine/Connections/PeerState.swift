@@ -21,6 +21,8 @@ struct PeerState: ~Copyable {
   var isOnHTTPPort: Bool = false
   /// A link of this node has used it all the same.
   var wasShared = false
+  /// This node has dialed the connection, and it is not established yet, so nothing can be sent.
+  var isConnecting: Bool = false
   /// The other side is a node: what it relays is executed here or nowhere.
   var isNode = false
   /// Whether anything but PING and PONG was sent since the last PING.

@@ -406,6 +406,7 @@ extension Core {
   mutating func refuse(_ connection: UnsafeMutablePointer<Connection>, _ reason: CloseReason) {
     runBatch()
     guard isTaking(connection), let peer = connection.pointee.peer else { return }
+    guard !peer.pointee.isConnecting else { return close(connection) }
     if reason.rawValue <= CloseReason.role.rawValue || reason == .unauthenticated { shard.metrics.count(.badFrames) }
     abandonLongValue(connection, peer)
     abandonLongRecord(connection, peer)

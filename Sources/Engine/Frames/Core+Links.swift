@@ -12,7 +12,7 @@ extension Core {
     let connection = occupy(id)
     let peer = UnsafeMutablePointer<PeerState>.allocate(capacity: 1)
     peer.initialize(to: PeerState())
-    peer.pointee.link = link
+    (peer.pointee.link, peer.pointee.isConnecting) = (link, true)
     connection.pointee.client = .frames(peer)
     links.connectionCount += 1
     // Else the other node was faster, and this one is closed when it stands.
@@ -29,6 +29,7 @@ extension Core {
   package mutating func connected(_ id: ConnectionID) {
     guard let connection = connections.find(id), let link = link(of: connection), connection.pointee.state == .open
     else { return }
+    connection.pointee.peer!.pointee.isConnecting = false
     guard links[link].pointee.connection == id, links[link].pointee.state == .dialing else { return close(connection) }
     links[link].pointee.state = .greeting
     links[link].pointee.since = monotonicMilliseconds
