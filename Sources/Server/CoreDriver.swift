@@ -367,8 +367,10 @@ struct CoreDriver: ~Copyable {
     // may meet a longer lease with older news of what it owns.
     let clock = core.hasLease ? nil : shared.clock.read()
     if hasNewView { adoptView() }
-    // A turn whose time is out of date, as after a pause, must not use the new lease.
-    if let clock, clock.hasLease, clock.clusterTime < core.wall + 100 { core.renewLease(until: clock.leaseEnd) }
+    // A turn whose time is out of date, as after a pause or a step back, must not use the new lease.
+    if let clock, clock.hasLease, (core.wall..<core.wall + 100).contains(clock.clusterTime) {
+      core.renewLease(until: clock.leaseEnd)
+    }
     core.receiveMail(mail)
   }
 

@@ -79,7 +79,7 @@ extension Core {
   @inline(never)
   private mutating func changeLease(_ hasLease: Bool) {
     shard.cluster.hasLease = hasLease
-    shard.store.leases.resumedAt = wall
+    shard.store.leases.resume(at: wall)
     // The machine may have been paused with the clock that limits the age of cached copies.
     keyspace.cachedCopies.invalidateAll(now: monotonicMilliseconds)
     // After a stall that was long ago. The writes that have queued up since must be refused, not applied minutes late.

@@ -23,6 +23,14 @@ struct LeaseGrace {
     if now > exchange(&lastTurn, with: now) + 3 * Self.turnInterval { resumedAt = now }
   }
 
+  /// Notes that the node's lease has begun or ended. The cluster time may have stepped back for a new lease.
+  mutating func resume(at now: UInt64) {
+    resumedAt = now
+    for index in partitions.indices where partitions[index].since != .max {
+      partitions[index].since = min(partitions[index].since, now)
+    }
+  }
+
   private static func hash(_ map: UnsafeRawBufferPointer) -> UInt64 { xxh3(map.baseAddress, count: map.count, seed: 0) }
 
   mutating func removeMaps() { maps = [:] }
