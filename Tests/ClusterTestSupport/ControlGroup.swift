@@ -19,6 +19,8 @@ struct ControlGroup {
   var events: [[ClusterEvent]] = []
   /// Nodes that say and hear nothing, for now or for ever.
   var dead: Set<Int> = []
+  /// Nodes that hear the others, but are not heard.
+  var muted: Set<Int> = []
   /// Nodes whose partition requests come from `CoreStub`.
   var stubbed: Set<Int> = []
   /// Which host each node is on: its own, unless it takes another one's.
@@ -96,7 +98,7 @@ struct ControlGroup {
   }
 
   mutating func deliver(_ datagram: [UInt8], _ from: Int, _ to: Int) {
-    guard !dead.contains(to), !dead.contains(from) else { return }
+    guard !dead.contains(to), !dead.contains(from), !muted.contains(from) else { return }
     nodes[to].receive(datagram, from: Self.address(hosts[from]), monotonic(to), &chance)
     observer(nodes[to])
     carryOut(to)

@@ -98,6 +98,16 @@ struct PauseTests {
     }
   }
 
+  @Test("a member that only hears the others does not join their timeline")
+  func mutedMember() {
+    var group = cluster([1, 1, 1])
+    group.muted = [2]
+    group.run(milliseconds: 5000)
+    #expect(group.nodes[2].topology?.member(group.nodes[2].id)?.state == .down)
+    #expect(group.nodes[2].clock.timeline < group.nodes[0].clock.timeline)
+    #expect(group.nodes[1].clock.timeline == group.nodes[0].clock.timeline)
+  }
+
   @Test("a pause of all nodes causes no failover, whichever resumes first", arguments: [700, 3000, 60_000], [0, 1])
   func commonPause(milliseconds: Int, first: Int) {
     var group = cluster([1, 1, 1])

@@ -52,7 +52,8 @@ package struct ClusterClock: Equatable, Sendable {
 
   /// Takes the time that a node of `source` has reported, in nanoseconds. Returns whether it suggests a pause.
   ///
-  /// - Parameter sentAfter: a recent reading of this node's monotonic clock that precedes the report, if one is known.
+  /// - Parameter sentAfter: a recent reading of this node's monotonic clock that precedes the report. Without one, the
+  ///   clock stays on its timeline.
   @discardableResult
   mutating func observe(
     _ time: UInt64, timeline reported: UInt32 = 0, of source: ClusterID, sentAfter: UInt64? = nil, now: UInt64
@@ -61,13 +62,10 @@ package struct ClusterClock: Equatable, Sendable {
     let gain = Int64(bitPattern: time &- nanoseconds(now))
     let isFirst = exchange(&cluster, with: source) != source
     guard isFirst || reported >= timeline else { return false }
-    var isAhead: Bool = false
-    if !isFirst, reported > timeline, gain < -Self.pauseThreshold {
-      // Either this clock is ahead, or the message was delayed. Only a bound on the delay tells which.
-      guard let sentAfter else { return false }
-      isAhead = time < nanoseconds(sentAfter)
-    }
-    timeline = reported
+    // An early report may merely have been delayed, but not by more than the time since `sentAfter`.
+    let provenLead: Int64 = sentAfter.map { Int64(bitPattern: nanoseconds($0) &- time) } ?? 0
+    let isAhead: Bool = reported > timeline && provenLead > Self.pauseThreshold
+    if isFirst || sentAfter != nil { timeline = reported }
     if isFirst || isAhead || gain > 0 { offset &+= gain }
     return !isFirst && gain > Self.pauseThreshold
   }
@@ -113,7 +111,7 @@ extension ControlPlane {
   }
 
   /// The reading of this node's clock from which a message can renew its lease; nil unless it is recent enough for
-  /// that. So no node gets a lease without its timeline.
+  /// that. So a node joins a timeline together with a lease, and never while it is down.
   private func leaseStart(in body: BeaconBody, _ now: UInt64) -> UInt64? {
     let start: UInt64 =
       switch body {
