@@ -20,10 +20,12 @@ extension ControlPlane {
   /// Has a cluster that this node founds continue the time of an earlier one, which was so many milliseconds behind the
   /// machine's clock. The expiries in its journals depend on that.
   ///
-  /// - Parameter earliest: the journal's last time. The machine may have booted with a clock that is behind.
-  package func resumeTime(error: Int64, notBefore earliest: UInt64, now: UInt64) {
-    discovery.clockError = nil
-    discovery.clockError = min(error, Int64(bitPattern: discovery.time(now) &- earliest))
+  /// - Parameters:
+  ///   - earlier: the last topology in the journal.
+  ///   - earliest: the journal's last time. The machine may have booted with a clock that is behind.
+  package func resumeTime(of earlier: Topology, error: Int64, notBefore earliest: UInt64, now: UInt64) {
+    let clockError: Int64 = min(error, Int64(bitPattern: discovery.machineTime(now) &- earliest))
+    discovery.resumed.note(clockError: clockError, rank: ResumedTime.rank(of: earlier), isOwn: true)
   }
 
   /// An operator wants to go on with the data that there is: without missing keepers, or with a partial restore.

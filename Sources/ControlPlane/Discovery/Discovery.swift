@@ -66,8 +66,7 @@ package struct Discovery: Sendable {
   private(set) var outdatedBy: (level: UInt8, heard: UInt64)?
   /// Milliseconds since 1970 when the clock of `now` began.
   private let epoch: UInt64
-  /// Milliseconds by which the machine's clock is ahead of the time of the cluster to resume; nil without a journal.
-  var clockError: Int64?
+  var resumed: ResumedTime = ResumedTime()
   var waiting = WaitStatus()
 
   var output: [Message] = []
@@ -162,17 +161,18 @@ package struct Discovery: Sendable {
   private func hello(_ now: UInt64) -> Hello {
     let stand: Stand =
       hasNeighbour(now) ? .hasNeighbour : now < givesUpUntil ? .givesUp : waiting.reason == nil ? .free : .heldUp
+    var notes: HelloNotes = HelloNotes(level: settings.level, offer: snapshots.offer(now))
+    if resumed.clockError != nil { (notes.time, notes.timeRank) = (time(now), resumed.rank) }
     return Hello(
       nameHash: nameHash, isMember: false, isWritten: false, expect: UInt8(clamping: settings.expect),
       size: stand.rawValue, index: LogIndex(0), leader: .none, leaderAddress: .none,
-      seen: seekers.prefix(Founder.maximumCount).map(\.id),
-      notes: HelloNotes(level: settings.level, time: clockError == nil ? nil : time(now), offer: snapshots.offer(now)))
+      seen: seekers.prefix(Founder.maximumCount).map(\.id), notes: notes)
   }
 
   /// The time of a cluster that is founded now, in milliseconds since 1970.
-  func time(_ now: UInt64) -> UInt64 {
-    epoch &+ now / ClusterSettings.millisecond &- UInt64(bitPattern: clockError ?? 0)
-  }
+  func time(_ now: UInt64) -> UInt64 { machineTime(now) &- UInt64(bitPattern: resumed.clockError ?? 0) }
+
+  func machineTime(_ now: UInt64) -> UInt64 { epoch &+ now / ClusterSettings.millisecond }
 
   // MARK: Neighbours
 
@@ -476,8 +476,8 @@ package struct Discovery: Sendable {
 
   private mutating func note(_ hello: Hello, _ from: NodeID, _ address: PeerAddress, _ now: UInt64) {
     snapshots.note(hello.notes.offer, from: from, address, now)
-    if clockError == nil, let resumed: UInt64 = hello.notes.time {
-      clockError = Int64(bitPattern: time(now) &- resumed)
+    if let time: UInt64 = hello.notes.time {
+      resumed.note(clockError: Int64(bitPattern: machineTime(now) &- time), rank: hello.notes.timeRank, isOwn: false)
     }
     let seeker = Seeker(
       id: from, address: address, heard: now, expect: hello.expect, seen: hello.seen, level: hello.notes.level,

@@ -78,7 +78,8 @@ struct Storage {
     guard let saved = inventory.offer(contents, clusterName: control.identity.clusterName) else {
       return disk.start(.verify, now: now)
     }
-    control.resumeTime(error: contents.manifest!.clockError, notBefore: contents.savedUntil, now: now)
+    let manifest: Manifest = contents.manifest!
+    control.resumeTime(of: manifest.topology, error: manifest.clockError, notBefore: contents.savedUntil, now: now)
     offer(saved, control, now)
     keeper?.verified(newest: inventory.newestTime, hasStoredID: inventory.hasStoredID)
     (restorer, isVerified) = (Restorer(saved, journal: contents, bug: bug), true)

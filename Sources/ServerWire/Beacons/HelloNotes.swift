@@ -15,6 +15,8 @@ package struct HelloNotes: Equatable, Sendable {
   package var time: UInt64?
   /// The timeline that `time` belongs to; see `ClusterClock`.
   package var timeline: UInt32 = 0
+  /// How new the journal is that a seeker's `time` comes from; see `ResumedTime`.
+  package var timeRank: UInt64 = 0
 
   /// The files of a seeker that has any, or has a data directory. Of a member: the one that its cluster awaits.
   package var offer: SnapshotOffer?
@@ -53,6 +55,7 @@ package struct HelloNotes: Equatable, Sendable {
   private static let keys: UInt64 = 12
   private static let divergence: UInt64 = 13
   private static let timeline: UInt64 = 14
+  private static let timeRank: UInt64 = 15
 
   /// What stands for the notes in the list of seekers: nothing where there is nothing to say.
   var ids: [NodeID] {
@@ -81,6 +84,7 @@ package struct HelloNotes: Equatable, Sendable {
     var ids = history.runs.flatMap {
       [Self.id(Self.run, UInt64($0.generation) | UInt64($0.id) << 32), Self.id(Self.runEnd, $0.end)]
     }
+    if timeRank > 0 { ids.append(Self.id(Self.timeRank, timeRank)) }
     guard let offer else { return ids }
     let generations = offer.lineage.map(UInt64.init) + [UInt64(UInt32.max)]
     for first in stride(from: 0, to: offer.lineage.count, by: 2) {
@@ -108,6 +112,7 @@ package struct HelloNotes: Equatable, Sendable {
       origin = UInt32(id.low >> 32)
     case HelloNotes.clock: time = id.low
     case HelloNotes.timeline: timeline = UInt32(truncatingIfNeeded: id.low)
+    case HelloNotes.timeRank: timeRank = id.low
     case HelloNotes.offerHead:
       var head = SnapshotOffer()
       head.file.generation = UInt32(truncatingIfNeeded: id.low)
