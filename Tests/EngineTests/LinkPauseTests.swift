@@ -11,8 +11,10 @@ struct LinkPauseTests {
     let cluster = TestCluster(2, adopts: false)
     cluster.silent = [0, 1]
     cluster.publish()
-    cluster.settle()
     let node = cluster.nodes[0]
+    // An idle client makes the node sweep its connections.
+    _ = node.connect()
+    cluster.settle()
     let dialed = try #require(node.clients.first { $0.isOutbound })
     node.tick(nanoseconds: UInt64(node.limits.idleTimeout + 1000) * 1_000_000)
     node.turn(0)
