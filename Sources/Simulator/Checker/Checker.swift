@@ -137,7 +137,11 @@ struct Checker {
     // Journals may continue a cluster that has no leader and has lost most of its processes.
     if options.hasJournals, hello.leader == .none {
       let running: Int = views.count { view in view.cluster.map { clusters[$0].id == beacon.cluster } == true }
-      if 2 * running < hello.size { return }
+      if 2 * running < hello.size {
+        // This replaces what the member said before it had noticed the loss of its leader.
+        views[number].dataHolders[beacon.source] = nil
+        return
+      }
     }
     views[number].heldUntil = now + options.settings.joinTimeout * 2 / 3
     if hello.isWritten { views[number].dataHolders[beacon.source] = now + options.settings.evictAfter * 2 / 3 }

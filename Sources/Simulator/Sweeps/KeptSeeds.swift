@@ -113,5 +113,7 @@ extension SimulationOptions {
     926648,
     // A node that was cut off during a pause of the others returned with a later time, and a lock expired early.
     931726,
+    // Nodes resumed from journals beside a minority that had still named a leader in its first beacons.
+    936024,
   ]
 }
