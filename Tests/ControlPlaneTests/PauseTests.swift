@@ -3,6 +3,7 @@ import Testing
 @testable import Basics
 @testable import ClusterTestSupport
 @testable import ControlPlane
+@testable import ServerWire
 @testable import Topology
 @testable import Wire
 
@@ -95,6 +96,21 @@ struct PauseTests {
         Issue.record("after \(elapsed) ms, the nodes \(holders) count \(holders.map { group.time($0) - granted })")
         break
       }
+    }
+  }
+
+  @Test("survivors that took the paused nodes for dead cannot evict one of them during an election")
+  func evictionDuringElection() {
+    var group = cluster([1, 1, 1])
+    group.dead = [0, 2]
+    #expect(group.run { $0.nodes[1].leader == nil })
+    for expected in [nil, RestartReason.evicted] {
+      let (sender, notice) = (group.nodes[2], EvictionNotice(index: LogIndex(1_000_000)))
+      sender.send(.evicted(notice), cluster: sender.cluster, to: group.nodes[1].id, at: ControlGroup.address(1))
+      group.dead = [0]
+      group.carryOut(2)
+      #expect(group.nodes[1].restart == expected)
+      pause([0, 2], 2000, &group)
     }
   }
 

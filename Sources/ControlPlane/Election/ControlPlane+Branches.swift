@@ -29,8 +29,8 @@ extension ControlPlane {
   /// Whether a datagram that could change this node's log or remove the node must be dropped.
   ///
   /// A node needs no orders from strangers while it has a leader. One that was removed, or that lags behind a new
-  /// leader's admission, soon has none. A member that is down may be on a branch that is not known yet, so its notice
-  /// does not count during what may be an ordinary election.
+  /// leader's admission, soon has none. A member may be on a branch that is not known yet, so its notice does not count
+  /// during what may be an ordinary election: if that member is down, or this node has just had a lease.
   func distrusts(_ beacon: Beacon, isMember: Bool, _ now: UInt64) -> Bool {
     guard beacon.source != leader, parts.hasTopology else { return false }
     switch beacon.body {
@@ -38,6 +38,7 @@ extension ControlPlane {
     case .evicted where leader != nil: return true
     case .evicted where parts.topology.member(beacon.source)?.state == .down:
       return now < (leaderlessSince ?? now) + 2 * settings.memberHello
+    case .evicted where !isLeaving && now < leaseHeld + 2 * settings.memberHello: return true
     case .evicted, .election:
       guard !isMember, parts.topology.slot(of: beacon.source) == nil, parts.topology.slot(of: id) != nil else {
         return false
