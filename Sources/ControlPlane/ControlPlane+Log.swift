@@ -31,6 +31,7 @@ extension ControlPlane {
         if case .choose(let choices) = command, let previous { noteRemnants(choices, previous: previous) }
         if case .setState(let node, let state) = command { failover.history.note(state, of: node, settings, now) }
         if case .setState(_, .down) = command { beginTimeline(now) }
+        if case .recover(.resolve) = command { beginTimeline(now) }
         if case .setState(_, .active) = command { mayServeAlone = false }
         // Whatever follows, this node has been removed, and others have taken over what it had.
         if command == .removeMember(id) { return begin(anew: isLeaving ? .left : .evicted) }

@@ -45,6 +45,8 @@ package final class ControlPlane {
   var announcedLevels = AnnouncedLevels()
   /// The time by which values expire.
   package internal(set) var clock: ClusterClock
+  /// What this node's journal knew of that time when the node started.
+  var journalTime: JournalTime?
   /// The last newcomer that was too old to be let in.
   var refused: NodeID?
   /// Cleared when there was nothing to ask the leader for, until something changes.
@@ -385,6 +387,7 @@ package final class ControlPlane {
     takeFounding(now)
     if parts.hasRaft {
       applyCommitted(now)
+      followJournalTime()
       parts.raft.scalesLease = parts.hasTopology && parts.topology.permits(.scaledLeases)
       if parts.raft.role == .leader {
         if parts.hasTopology, parts.topology.level > 0 { clock.lead(cluster) }

@@ -152,10 +152,14 @@ struct MergePlan {
 
   /// The time of the newest source, by the clock that the expiries refer to.
   var origin: SnapshotOrigin {
-    let error = UInt64(bitPattern: manifest?.clockError ?? snapshot?.origin.clockError ?? 0)
+    // A node that was cut off during a pause of the others has recorded later times than they did.
+    let journals: [JournalContents] = directories.map(\.journal.contents)
+    let newest: JournalTime? = journals.compactMap(\.manifest?.time).max { $0.rank < $1.rank }
+    let limit: UInt64 = journals.filter { $0.manifest?.time.rank == newest?.rank }.map(\.lastTime).max() ?? .max
+    let error = UInt64(bitPattern: (manifest == nil ? snapshot?.origin.clockError : newest?.clockError) ?? 0)
     var time: UInt64 = fromSnapshot.isEmpty ? 0 : snapshot!.origin.machineTime &- error
-    for (directory, partitions) in zip(directories, fromJournals) where !partitions.isEmpty {
-      time = max(time, directory.journal.contents.rank.time, directory.journal.contents.savedUntil)
+    for (journal, partitions) in zip(journals, fromJournals) where !partitions.isEmpty {
+      time = max(time, min(journal.lastTime, limit))
     }
     return SnapshotOrigin(time: time, machineTime: time &+ error, isPartial: !warnings.isEmpty)
   }
@@ -177,4 +181,9 @@ struct MergePlan {
     guard !fromSnapshot.isEmpty else { return }
     try snapshot!.read(PartitionSet(fromSnapshot), clockError: origin.clockError, into: &sink)
   }
+}
+
+extension JournalContents {
+  /// The latest cluster time that the journal has recorded.
+  fileprivate var lastTime: UInt64 { max(rank.time, savedUntil) }
 }

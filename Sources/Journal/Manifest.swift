@@ -9,17 +9,30 @@ package struct Manifest: Sendable {
   package var clusterName: String
   /// Milliseconds by which the machine's clock was ahead of the cluster's time.
   package var clockError: Int64
+  /// The timeline of that time; see `ClusterClock`.
+  package var timeline: UInt32
 
-  package init(_ topology: Topology, clusterName: String, clockError: Int64) {
-    (self.topology, self.clusterName, self.clockError) = (topology, clusterName, clockError)
+  /// Precedes a timeline. No topology begins with this byte.
+  private static let timelineMark: UInt8 = 0
+
+  package init(_ topology: Topology, clusterName: String, clockError: Int64, timeline: UInt32 = 0) {
+    (self.topology, self.clusterName, self.clockError, self.timeline) = (topology, clusterName, clockError, timeline)
   }
 
   init(decoding bytes: [UInt8]) throws(BeaconError) {
     self = try decode(bytes) { (reader) throws(BeaconError) in
       let (name, error) = (String(decoding: try reader.block(), as: UTF8.self), Int64(bitPattern: try reader.u64()))
-      return Manifest(try Topology(decoding: reader.rest()), clusterName: name, clockError: error)
+      var (next, timeline): (BeaconReader, UInt32) = (reader, 0)
+      if try next.u8() == Self.timelineMark {
+        timeline = try next.u32()
+        reader = next
+      }
+      return Manifest(try Topology(decoding: reader.rest()), clusterName: name, clockError: error, timeline: timeline)
     }
   }
+
+  /// What it says about the cluster time.
+  package var time: JournalTime { JournalTime(topology, timeline: timeline, clockError: clockError) }
 
   /// Orders manifests by generation and index; nil without a roster.
   package var rank: SnapshotRank? { topology.manifestRank }
@@ -33,6 +46,10 @@ package struct Manifest: Sendable {
     var writer = BeaconWriter()
     writer.block(clusterName.utf8)
     writer.u64(UInt64(bitPattern: clockError))
+    if timeline > 0 {
+      writer.u8(Self.timelineMark)
+      writer.u32(timeline)
+    }
     return writer.bytes + topology.encoded()
   }
 }

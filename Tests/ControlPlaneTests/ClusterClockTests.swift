@@ -77,13 +77,12 @@ import Testing
 
   @Test("a cluster resumes with the time of the newest journal, whoever proposes it", arguments: 0..<3)
   func resumedTime(outdated: Int) throws {
-    var topology = try #require(three().nodes[0].topology)
+    let topology = try #require(three().nodes[0].topology)
     var group = ControlGroup()
-    for _ in 0..<3 { group.start() }
-    group.nodes[outdated].resumeTime(of: topology, error: 0, notBefore: 0, now: group.now)
-    topology.applyNothing(at: topology.index.next)
-    for node in 0..<3 where node != outdated {
-      group.nodes[node].resumeTime(of: topology, error: 60_000, notBefore: 0, now: group.now)
+    for node in 0..<3 {
+      group.start()
+      let time = JournalTime(topology, timeline: node == outdated ? 1 : 2, clockError: node == outdated ? 0 : 60_000)
+      group.nodes[node].resumeTime(time, notBefore: 0, now: group.now)
     }
     #expect(group.run { $0.active().count == 3 })
     for node in 0..<3 { #expect(abs(Int(group.clock(node) - group.time(node)) - 60_000) <= 1000) }

@@ -99,6 +99,21 @@ struct PauseTests {
     }
   }
 
+  @Test("no lease begins after a pause until a majority has joined a new timeline", arguments: [3, 5])
+  func timelineSurvivesLeader(size: Int) {
+    var group = cluster(Array(repeating: 1, count: size))
+    let (nodes, before) = (group.nodes, group.nodes[0].clock.timeline)
+    pause(Set(0..<size), 12_000, &group, stopsClock: true)
+    var joined: [Int] = []
+    group.observer = { node in
+      if node.standing.hasLease, node.clock.timeline > before {
+        joined.append(nodes.count { $0.clock.timeline > before })
+      }
+    }
+    group.run(milliseconds: 1000)
+    #expect(joined.min() ?? 0 > size / 2)
+  }
+
   @Test("survivors that took the paused nodes for dead cannot evict one of them during an election")
   func evictionDuringElection() {
     var group = cluster([1, 1, 1])

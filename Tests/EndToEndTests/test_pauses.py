@@ -1,5 +1,6 @@
 """Paused processes and virtual machines, and --timeout-scale."""
 
+import itertools
 import signal
 import struct
 import time
@@ -7,6 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
+import snapshots
 from http1 import request
 from node import lasts, run_kvd, until
 from pipelines import metric
@@ -36,17 +38,21 @@ def generations(cluster):
 
 @pytest.fixture
 def machines(cluster, tmp_path):
+    return start_machines(cluster, tmp_path)
+
+
+def start_machines(cluster, tmp_path, options=lambda host: (), copies=3):
     """Three nodes, each with the file that sets its clocks back."""
     library = compile_library("stopped_clocks", tmp_path)
     files = {}
     for host in cluster.network.hosts:
         file = tmp_path / host.port
         file.write_bytes(bytes(16))
-        node, = cluster.start([host], "--expect", "3", is_ready=False,
+        node, = cluster.start([host], "--expect", "3", "--replicas", str(copies), *options(host), is_ready=False,
                               environment={"LD_PRELOAD": library, "STOPPED_CLOCKS": str(file)})
         files[node] = file
     cluster.until_one()
-    cluster.until_in_step(list(files))
+    cluster.until_in_step(list(files), copies)
     return files
 
 
@@ -87,6 +93,34 @@ def test_a_node_that_missed_a_pause_of_the_others_does_not_shorten_a_lock(cluste
     for node in machines:
         remaining = int(node.call("GET", "/lock").header("Kvd-TTL").removesuffix("ms")) / 1000
         assert remaining == pytest.approx(expiry - time.monotonic(), abs=3)
+
+
+@pytest.mark.extended
+def test_the_directory_of_a_node_that_missed_a_pause_expires_no_key_in_a_merged_snapshot(cluster, tmp_path):
+    directories = {host: tmp_path / f"data-{host.port}" for host in cluster.network.hosts}
+    machines = start_machines(cluster, tmp_path, lambda host: ("--data-dir", str(directories[host])), copies=1)
+    absent, *majority = machines
+    assert absent.call("PUT", "/first?sync=true", "v").status == 201
+    for path in directories.values():
+        until(lambda path=path: "node: " in run_kvd("inspect", str(path)).stdout, "the journal has a manifest")
+    cluster.network.isolate(absent.host)
+    with paused(majority, 12.05):
+        for node in majority:
+            set_back(machines[node], 12, 0)
+    numbers = itertools.count()
+
+    def take_lock():
+        """Each attempt uses another key, since some are on the absent node."""
+        key = f"lock{next(numbers)}"
+        return majority[0].call("PUT", f"/{key}?ttl=5s&sync=true&timeout=300ms", "v").status == 201 and key
+
+    key = until(take_lock, "the majority resumes", 30)
+    for node in machines:
+        cluster.kill(node)
+    file = tmp_path / "merged.kvd"
+    done = run_kvd("snapshot", str(file), *(f"--from={directory}" for directory in directories.values()))
+    assert done.returncode == 0, done
+    assert ("default", key) in snapshots.read(file.read_bytes()).values
 
 
 def pause_and_isolate(cluster, machines, node):

@@ -17,15 +17,14 @@ extension ControlPlane {
   /// The node has taken no datagrams so far, so it listens for other nodes from the beginning.
   package func restartListening(now: UInt64) { discovery.restartListening(now) }
 
-  /// Has a cluster that this node founds continue the time of an earlier one, which was so many milliseconds behind the
-  /// machine's clock. The expiries in its journals depend on that.
+  /// Has the cluster that loads this node's journal continue its time, on which the expiries in it depend.
   ///
-  /// - Parameters:
-  ///   - earlier: the last topology in the journal.
-  ///   - earliest: the journal's last time. The machine may have booted with a clock that is behind.
-  package func resumeTime(of earlier: Topology, error: Int64, notBefore earliest: UInt64, now: UInt64) {
-    let clockError: Int64 = min(error, Int64(bitPattern: discovery.machineTime(now) &- earliest))
-    discovery.resumed.note(clockError: clockError, rank: ResumedTime.rank(of: earlier), isOwn: true)
+  /// - Parameter earliest: the journal's last time. The machine may have booted with a clock that is behind.
+  package func resumeTime(_ saved: JournalTime, notBefore earliest: UInt64, now: UInt64) {
+    var time: JournalTime = saved
+    time.clockError = min(saved.clockError, Int64(bitPattern: discovery.machineTime(now) &- earliest))
+    discovery.resumed.note(clockError: time.clockError, rank: time.rank, isOwn: true)
+    journalTime = time
   }
 
   /// An operator wants to go on with the data that there is: without missing keepers, or with a partial restore.

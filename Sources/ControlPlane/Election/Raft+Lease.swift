@@ -123,14 +123,23 @@ extension Raft {
   /// heartbeats, so that a leader first learns the time of all members, and not only that of a majority.
   mutating func dropLeases(_ now: UInt64) {
     guard !isOnlyVoter || !peers.isEmpty else { return }
-    (leaseEnd, leasesFrom) = (0, now + 2 * settings.heartbeat)
+    (leaseEnd, leasesFrom, suspectsPause) = (0, now + 2 * settings.heartbeat, true)
     (nextHeartbeat, heartbeatCount) = (now, 0)
+  }
+
+  /// Ends a leader's suspicion of a pause. No lease begins until a majority has answered one more heartbeat, which is
+  /// sent at once, so whatever that heartbeat announces survives the leader.
+  mutating func confirmResumption(_ now: UInt64) {
+    (leasesFrom, suspectsPause) = (now + 1, false)
+    (nextHeartbeat, heartbeatCount) = (leasesFrom, 0)
+    for position in peers.indices { peers[position].leaseFrom = 0 }
   }
 
   /// Takes a lease that the leader granted from a reading of this node's clock.
   mutating func receiveLease(from clock: UInt64, _ now: UInt64) {
     // A reading of the future is none of ours.
     guard clock > leasesFrom, clock <= now else { return }
+    suspectsPause = false
     leaseEnd = max(leaseEnd, clock + (scalesLease ? settings.lease : settings.rescaled(settings.lease, to: 1)))
   }
 }

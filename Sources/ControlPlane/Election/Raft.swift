@@ -88,6 +88,8 @@ package struct Raft: Sendable {
   var scalesLease = false
   /// Earlier readings of this node's clock support no lease; see `dropLeases`.
   var leasesFrom: UInt64 = 0
+  /// Whether this node has dropped its leases, and no majority has resumed with it since.
+  var suspectsPause: Bool = false
   /// Entries of this term that came before those that precede them, at most a window of them.
   var held: [AppendRequest] = []
   /// The snapshot that is being received.

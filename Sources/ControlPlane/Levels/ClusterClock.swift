@@ -20,10 +20,12 @@ package struct ClusterClock: Equatable, Sendable {
   /// The cluster time and the machine's time, each minus the monotonic time, in nanoseconds.
   package private(set) var offset: Int64
   private var wallOffset: Int64
+  /// The latest time in a beacon that this clock did not follow, minus the monotonic time.
+  private var beaconOffset: Int64 = .min
   /// The cluster whose time this is; nil while it is the machine's.
   private(set) var cluster: ClusterID?
   /// The number of the timeline that this clock follows. It is 0 below feature level 4.
-  private(set) var timeline: UInt32 = 0
+  package private(set) var timeline: UInt32 = 0
 
   /// - Parameter wall: the machine's time, in milliseconds since 1970.
   init(wall: UInt64, now: UInt64) {
@@ -67,7 +69,31 @@ package struct ClusterClock: Equatable, Sendable {
     let isAhead: Bool = reported > timeline && provenLead > Self.pauseThreshold
     if isFirst || sentAfter != nil { timeline = reported }
     if isFirst || isAhead || gain > 0 { offset &+= gain }
+    if isFirst || isAhead { beaconOffset = .min }
     return !isFirst && gain > Self.pauseThreshold
+  }
+
+  /// Takes a time that this clock must not follow, in nanoseconds. Returns whether it suggests a pause, which it does
+  /// once for a clock that stays ahead.
+  mutating func compare(with time: UInt64, timeline reported: UInt32, now: UInt64) -> Bool {
+    guard reported >= timeline, time <= UInt64(Int64.max) else { return false }
+    let (reportedOffset, known): (Int64, Int64) = (Int64(bitPattern: time &- now), max(offset, beaconOffset))
+    beaconOffset = max(reportedOffset, known)
+    return reportedOffset &- known > Self.pauseThreshold
+  }
+
+  /// Joins the timeline of a report that shows this clock not to be ahead, however long the report was delayed.
+  fileprivate mutating func join(timeline reported: UInt32, unlessLaterThan time: UInt64, now: UInt64) {
+    if Int64(bitPattern: nanoseconds(now) &- time) <= Self.pauseThreshold { timeline = reported }
+  }
+
+  /// Joins the timeline of a journal, if it is newer. Its time relies on the machine's clock, so it can only set this
+  /// clock back.
+  fileprivate mutating func follow(_ journal: JournalTime) {
+    guard cluster == journal.cluster, timeline > 0, journal.timeline > timeline else { return }
+    let lead: Int64 = journal.clockError &- error
+    if lead > JournalTime.precision { (offset, beaconOffset) = (offset &- lead &* 1_000_000, .min) }
+    timeline = journal.timeline
   }
 
   /// Makes this clock's time take precedence over that of nodes which have not heard from it.
@@ -97,21 +123,35 @@ extension ControlPlane {
 
   /// Takes the time in a datagram, if it has one.
   func observeTime(of beacon: Beacon, _ now: UInt64) {
-    var (time, timeline): (UInt64?, UInt32) = (beacon.time, beacon.timeline)
-    if beacon.body.kind == .hello, case .hello(let hello) = beacon.body {
+    var suggestsPause: Bool = false
+    if let time: UInt64 = beacon.time {
+      let sentAfter: UInt64? = beacon.timeline > clock.timeline ? leaseStart(in: beacon.body, now) : nil
+      suggestsPause = clock.observe(time, timeline: beacon.timeline, of: beacon.cluster, sentAfter: sentAfter, now: now)
+      if beacon.timeline > clock.timeline, case .election(.append) = beacon.body, parts.raft.suspectsPause {
+        clock.join(timeline: beacon.timeline, unlessLaterThan: time, now: now)
+      }
+    } else if beacon.body.kind == .hello, case .hello(let hello) = beacon.body, let time: UInt64 = hello.notes.time {
       // Older versions may round up. Following that would make two nodes push each other forward.
-      time = hello.notes.time.map { ($0 &- 1) &* ClusterSettings.millisecond }
-      timeline = hello.notes.timeline
+      let reported: UInt64 = (time &- 1) &* ClusterSettings.millisecond
+      // A HELLO may come from another branch, whose timelines are unrelated. It sets the time only until Raft does.
+      suggestsPause =
+        sendsTime
+        ? clock.compare(with: reported, timeline: hello.notes.timeline, now: now)
+        : clock.observe(reported, of: beacon.cluster, now: now)
     }
-    guard let time else { return }
-    let sentAfter: UInt64? = timeline > clock.timeline ? leaseStart(in: beacon.body, now) : nil
-    if clock.observe(time, timeline: timeline, of: beacon.cluster, sentAfter: sentAfter, now: now), parts.hasRaft {
-      parts.raft.dropLeases(now)
+    if suggestsPause, parts.hasRaft { parts.raft.dropLeases(now) }
+  }
+
+  /// Lets survivors continue the time of this node's journal, if they have missed its timeline. The other nodes learn
+  /// of that from this node's messages.
+  func followJournalTime() {
+    if let journal: JournalTime = journalTime, parts.hasTopology, parts.topology.awaitsAllJournals {
+      clock.follow(journal)
     }
   }
 
   /// The reading of this node's clock from which a message can renew its lease; nil unless it is recent enough for
-  /// that. So a node joins a timeline together with a lease, and never while it is down.
+  /// that. So a node that missed a pause joins a timeline together with a lease, and never while it is down.
   private func leaseStart(in body: BeaconBody, _ now: UInt64) -> UInt64? {
     let start: UInt64 =
       switch body {
@@ -124,9 +164,15 @@ extension ControlPlane {
 
   /// Begins a timeline if this node leads with a lease. Call it when the lease begins, as it does after a suspected
   /// pause, and when a member goes down, which would miss a pause that nobody suspects.
+  ///
+  /// Survivors begin none while they wait for journals, so that they can tell whether those have a newer one. Call it
+  /// again when that wait ends.
   func beginTimeline(_ now: UInt64) {
-    guard sendsTime, parts.raft.leads(now), parts.raft.holdsLease(now) else { return }
+    guard sendsTime, parts.raft.leads(now), parts.raft.holdsLease(now), !parts.topology.awaitsAllJournals else {
+      return
+    }
     clock.beginTimeline()
+    if parts.raft.suspectsPause { parts.raft.confirmResumption(now) }
   }
 
   private var sendsTime: Bool {

@@ -29,6 +29,7 @@ struct JournalKeeper {
   private var recordedVersion: UInt64?
   /// The clock error in the last manifest, in milliseconds.
   private var recordedClockError: Int64 = 0
+  private var recordedTimeline: UInt32 = 0
   /// The last run that the journal was told to promise.
   private var promise: RunPromise?
   private var (progressAt, polledAt): (UInt64, UInt64)
@@ -127,11 +128,13 @@ struct JournalKeeper {
       topology.recovery.phase == .unused || !topology.usesDiskSets || recordedVersion != nil
       || topology.disks.isComplete
     guard isComplete, recordedVersion != nil || topology.isJournaled else { return }
-    // Smaller errors are the usual differences between clocks, and need no correction.
-    let clockError: Int64 = context.clockError.magnitude < 1000 ? 0 : context.clockError
-    guard recordedVersion != topology.version || (clockError &- recordedClockError).magnitude > 1000 else { return }
-    (recordedVersion, recordedClockError) = (topology.version, clockError)
-    let manifest = Manifest(topology, clusterName: context.view.identity.clusterName, clockError: clockError)
+    let clockError: Int64 = context.clockError.magnitude < JournalTime.precision ? 0 : context.clockError
+    let hasOtherTime: Bool =
+      recordedTimeline != context.timeline || (clockError &- recordedClockError).magnitude > JournalTime.precision
+    guard recordedVersion != topology.version || hasOtherTime else { return }
+    (recordedVersion, recordedClockError, recordedTimeline) = (topology.version, clockError, context.timeline)
+    let manifest = Manifest(
+      topology, clusterName: context.view.identity.clusterName, clockError: clockError, timeline: context.timeline)
     channel.update { $0.record(manifest, time: context.time, now: context.now) }
   }
 
@@ -256,7 +259,7 @@ extension OpenedDisk {
     var facts: Inventory.Journal = Inventory.Journal()
     (facts.cluster, facts.roster) = (topology.cluster, topology.disks.roster)
     (facts.durable, facts.hasCrashed) = (manifest.durableRank, !contents.isSealed)
-    facts.isUnservedBranch = topology.recovery.partitions == .all && !topology.recovery.isColdStart
+    facts.isUnservedBranch = topology.awaitsAllJournals
     if !facts.roster.isEmpty {
       (offer.unverifiedTime, facts.keys, facts.isUnwritten) = (rank.time, contents.keys, topology.hasOnlyRestoredData)
       facts.serving = members.filter {

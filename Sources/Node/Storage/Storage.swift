@@ -20,6 +20,7 @@ struct Storage {
   private let idleStampInterval: UInt64
   /// The version of the topology at the last step, and when it changed.
   private var version: UInt64?
+  private var timeline: UInt32 = 0
   private var changedAt: UInt64 = 0
   /// When `step` is due.
   private(set) var deadline: UInt64 = 0
@@ -78,8 +79,7 @@ struct Storage {
     guard let saved = inventory.offer(contents, clusterName: control.identity.clusterName) else {
       return disk.start(.verify, now: now)
     }
-    let manifest: Manifest = contents.manifest!
-    control.resumeTime(of: manifest.topology, error: manifest.clockError, notBefore: contents.savedUntil, now: now)
+    control.resumeTime(contents.manifest!.time, notBefore: contents.savedUntil, now: now)
     offer(saved, control, now)
     keeper?.verified(newest: inventory.newestTime, hasStoredID: inventory.hasStoredID)
     (restorer, isVerified) = (Restorer(saved, journal: contents, bug: bug), true)
@@ -149,14 +149,15 @@ struct Storage {
   mutating func step(_ view: ClusterView, _ control: ControlPlane, _ output: inout NodeOutput, now: UInt64)
     -> [TopologyCommand]
   {
-    guard now >= deadline || view.topology?.version != version else { return [] }
+    guard now >= deadline || view.topology?.version != version || control.clock.timeline != timeline else { return [] }
+    timeline = control.clock.timeline
     if exchange(&version, with: view.topology?.version) != version { changedAt = now }
     // The whole process was paused, which says nothing about the disk.
     if now > deadline, now - deadline > 10 * Self.interval { disk.noteProgress(now: now) }
     pollJournal(control, &output, now)
     var context = StorageContext(
-      view: view, time: control.clock.time(now), clockError: control.clock.error, now: now, stalls: control.stalls,
-      disk: disk, output: output)
+      view: view, time: control.clock.time(now), clockError: control.clock.error, timeline: timeline, now: now,
+      stalls: control.stalls, disk: disk, output: output)
     if context.disk.isHung(now: now) { keeper?.noteHungDisk(&context) }
     if let topology = view.topology {
       stepJournal(topology, control, &context)
@@ -191,6 +192,7 @@ struct StorageContext {
   let time: UInt64
   /// See `ClusterClock.error`.
   let clockError: Int64
+  let timeline: UInt32
   let now: UInt64
   let stalls: StallHistory
   var disk: DiskQueue

@@ -167,6 +167,9 @@ extension Topology {
   /// Whether the cluster is waiting for a node to start or resume the restore.
   package var awaitsRestorer: Bool { isRestoring && restorer == nil }
 
+  /// Whether survivors cannot serve any partition until journals are offered.
+  package var awaitsAllJournals: Bool { recovery.partitions == .all && !recovery.isColdStart }
+
   /// Whether the cluster waits for data that an operator may give up.
   package var awaitsData: Bool { awaitsRestorer || !recovery.obstacle.isEmpty && !recovery.isForced }
 
