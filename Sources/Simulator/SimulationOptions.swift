@@ -90,6 +90,8 @@ package struct SimulationOptions: Sendable {
   package var restartsCluster = false
   /// Whether that run is `World.runMistakenRecovery` instead.
   package var splitsCluster: Bool = false
+  /// Whether it is `World.runMissedPause`.
+  package var pausesMajority: Bool = false
   /// Their nodes have journals. Without them they save snapshots only, as with members of 0.3.0.
   package var hasJournals = false
   /// The sizes at which stores split their tables, indexes and segments.

@@ -14,7 +14,7 @@ struct Form: Sendable {
   private static let generators: [String: Generator] = [
     "--control": { .swarm($0) }, "--dense": { .wholeSwarm($0) }, "--harsh": { .harsh($0) },
     "--zone-outages": { .zoneOutages($0) }, "--joins": { .joins($0) }, "--restarts": { .restarts($0) },
-    "--power": { .powerFailures($0) }, "--split": { .mistakenRecovery($0) },
+    "--power": { .powerFailures($0) }, "--split": { .mistakenRecovery($0) }, "--pause": { .missedPause($0) },
   ]
 
   /// The modes of `--all-modes`. Consecutive seeds take turns.

@@ -34,6 +34,7 @@ import Topology
       --restarts       clusters with snapshots stop, crash and restart, under disk faults
       --power          the same with journals: torn writes, flipped bits and failed syncs
       --split          kvd recover on a minority that is only cut off
+      --pause          a minority misses a pause of the others
       --shards MODE    a focused mode with cores that have no partitions
       --all-modes      each seed in another focused mode
     """

@@ -48,7 +48,7 @@ extension World {
       expect("the majority does not recover from one crash") { majority.allSatisfy($0.isReady) }
       keys += write(through: majority, for: 2000)
     }
-    restart(minority)
+    restartEmpty(minority)
     expect("the nodes do not form one cluster") { world in
       order.allSatisfy { world.isReady($0) && world.hosts[$0].machine?.view.topology?.memberCount == order.count }
     }
@@ -69,7 +69,7 @@ extension World {
     return keys
   }
 
-  private mutating func giveUp(_ lost: [Int], at survivors: [Int]) {
+  mutating func giveUp(_ lost: [Int], at survivors: [Int]) {
     let ids: [NodeID] = lost.compactMap { hosts[$0].machine?.view.identity.id }
     for number in survivors {
       for id in ids { hosts[number].machine?.node.handle(.command(.removeMember(id)), now: hosts[number].clock(now)) }
@@ -79,7 +79,7 @@ extension World {
   }
 
   /// The runbook's entry for two clusters, with empty data directories.
-  private mutating func restart(_ nodes: [Int]) {
+  mutating func restartEmpty(_ nodes: [Int]) {
     for number in nodes where hosts[number].isUp { kill(number) }
     for number in nodes {
       if hosts[number].disk != nil { hosts[number].disk = SimulatedDisk() }

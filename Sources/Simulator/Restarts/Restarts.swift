@@ -59,6 +59,7 @@ extension World {
     }
     defer { if isRunning { report.convergence = 0 } }
     guard !options.splitsCluster else { return runMistakenRecovery() }
+    guard !options.pausesMajority else { return runMissedPause() }
     guard options.node.snapshotInterval != nil else { return runPowerFailures() }
     if options.hasJournals {
       runRollback()
