@@ -391,7 +391,7 @@ package final class ControlPlane {
       parts.raft.scalesLease = parts.hasTopology && parts.topology.permits(.scaledLeases)
       if parts.raft.role == .leader {
         if parts.hasTopology, parts.topology.level > 0 { clock.lead(cluster) }
-        if !standing.hasLease { beginTimeline(now) }
+        if !standing.hasLease || clock.timeline == 0 { beginTimeline(now) }
         lead(now)
         parts.raft.flush(now)
       }

@@ -155,7 +155,10 @@ struct MergePlan {
     // A node that was cut off during a pause of the others has recorded later times than they did.
     let journals: [JournalContents] = directories.map(\.journal.contents)
     let newest: JournalTime? = journals.compactMap(\.manifest?.time).max { $0.rank < $1.rank }
-    let limit: UInt64 = journals.filter { $0.manifest?.time.rank == newest?.rank }.map(\.lastTime).max() ?? .max
+    let current: [JournalContents] = journals.filter {
+      $0.manifest?.time.rank.sharesTimeline(with: newest!.rank) == true
+    }
+    let limit: UInt64 = current.map(\.lastTime).max() ?? .max
     let error = UInt64(bitPattern: (manifest == nil ? snapshot?.origin.clockError : newest?.clockError) ?? 0)
     var time: UInt64 = fromSnapshot.isEmpty ? 0 : snapshot!.origin.machineTime &- error
     for (journal, partitions) in zip(journals, fromJournals) where !partitions.isEmpty {

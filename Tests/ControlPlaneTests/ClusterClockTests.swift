@@ -75,17 +75,32 @@ import Testing
     #expect(clock.nanoseconds(now) == time - second && clock.timeline == 3)
   }
 
-  @Test("a cluster resumes with the time of the newest journal, whoever proposes it", arguments: 0..<3)
-  func resumedTime(outdated: Int) throws {
-    let topology = try #require(three().nodes[0].topology)
+  @Test("a cluster resumes with the time of the newest journal, whoever proposes it", arguments: 0..<3, [false, true])
+  func resumedTime(outdated: Int, hasMissedTimeline: Bool) throws {
+    let earlier = try #require(three().nodes[0].topology)
+    var later = earlier
+    later.applyNothing(at: earlier.index.next)
+    let stale = JournalTime(hasMissedTimeline ? later : earlier, timeline: 1, clockError: 0)
+    let newest = JournalTime(
+      hasMissedTimeline ? earlier : later, timeline: hasMissedTimeline ? 2 : 1, clockError: 60_000)
     var group = ControlGroup()
     for node in 0..<3 {
       group.start()
-      let time = JournalTime(topology, timeline: node == outdated ? 1 : 2, clockError: node == outdated ? 0 : 60_000)
-      group.nodes[node].resumeTime(time, notBefore: 0, now: group.now)
+      group.nodes[node].resumeTime(node == outdated ? stale : newest, notBefore: 0, now: group.now)
     }
     #expect(group.run { $0.active().count == 3 })
     for node in 0..<3 { #expect(abs(Int(group.clock(node) - group.time(node)) - 60_000) <= 1000) }
+  }
+
+  @Test("an upgrade to level 4 begins the first timeline")
+  func firstTimeline() {
+    var group = ControlGroup()
+    for level in [4, 4, 4, 3] as [UInt8] { group.start(level: level) }
+    #expect(group.run { $0.active().count == 4 && $0.nodes[0].topology?.level == 3 })
+    group.nodes[3].leave()
+    #expect(group.run { $0.nodes[0].topology?.level == 4 })
+    group.run(milliseconds: 1000)
+    #expect(group.nodes[..<3].allSatisfy { $0.clock.timeline > 0 })
   }
 
   @Test("nodes do not push each other's time forward", arguments: [3, 4] as [UInt8])

@@ -90,10 +90,10 @@ package struct ClusterClock: Equatable, Sendable {
   /// Joins the timeline of a journal, if it is newer. Its time relies on the machine's clock, so it can only set this
   /// clock back.
   fileprivate mutating func follow(_ journal: JournalTime) {
-    guard cluster == journal.cluster, timeline > 0, journal.timeline > timeline else { return }
+    guard cluster == journal.cluster, timeline > 0, journal.rank.timeline > timeline else { return }
     let lead: Int64 = journal.clockError &- error
     if lead > JournalTime.precision { (offset, beaconOffset) = (offset &- lead &* 1_000_000, .min) }
-    timeline = journal.timeline
+    timeline = journal.rank.timeline
   }
 
   /// Makes this clock's time take precedence over that of nodes which have not heard from it.
@@ -162,8 +162,8 @@ extension ControlPlane {
     return start > 0 && start <= now && now - start < settings.lease ? start : nil
   }
 
-  /// Begins a timeline if this node leads with a lease. Call it when the lease begins, as it does after a suspected
-  /// pause, and when a member goes down, which would miss a pause that nobody suspects.
+  /// Begins a timeline if this node leads with a lease. Call it when there is none yet; when the lease begins, as it
+  /// does after a suspected pause; and when a member goes down, which would miss a pause that nobody suspects.
   ///
   /// Survivors begin none while they wait for journals, so that they can tell whether those have a newer one. Call it
   /// again when that wait ends.

@@ -16,7 +16,7 @@ package struct HelloNotes: Equatable, Sendable {
   /// The timeline that `time` belongs to; see `ClusterClock`.
   package var timeline: UInt32 = 0
   /// How new the journal is that a seeker's `time` comes from; see `ResumedTime`.
-  package var timeRank: UInt64 = 0
+  package var timeRank: TimeRank = TimeRank()
 
   /// The files of a seeker that has any, or has a data directory. Of a member: the one that its cluster awaits.
   package var offer: SnapshotOffer?
@@ -56,6 +56,7 @@ package struct HelloNotes: Equatable, Sendable {
   private static let divergence: UInt64 = 13
   private static let timeline: UInt64 = 14
   private static let timeRank: UInt64 = 15
+  private static let timeIndex: UInt64 = 16
 
   /// What stands for the notes in the list of seekers: nothing where there is nothing to say.
   var ids: [NodeID] {
@@ -84,7 +85,10 @@ package struct HelloNotes: Equatable, Sendable {
     var ids = history.runs.flatMap {
       [Self.id(Self.run, UInt64($0.generation) | UInt64($0.id) << 32), Self.id(Self.runEnd, $0.end)]
     }
-    if timeRank > 0 { ids.append(Self.id(Self.timeRank, timeRank)) }
+    if timeRank != TimeRank() {
+      ids.append(Self.id(Self.timeRank, UInt64(timeRank.generation) | UInt64(timeRank.timeline) << 32))
+      ids.append(Self.id(Self.timeIndex, timeRank.index))
+    }
     guard let offer else { return ids }
     let generations = offer.lineage.map(UInt64.init) + [UInt64(UInt32.max)]
     for first in stride(from: 0, to: offer.lineage.count, by: 2) {
@@ -112,7 +116,9 @@ package struct HelloNotes: Equatable, Sendable {
       origin = UInt32(id.low >> 32)
     case HelloNotes.clock: time = id.low
     case HelloNotes.timeline: timeline = UInt32(truncatingIfNeeded: id.low)
-    case HelloNotes.timeRank: timeRank = id.low
+    case HelloNotes.timeRank:
+      (timeRank.generation, timeRank.timeline) = (UInt32(truncatingIfNeeded: id.low), UInt32(id.low >> 32))
+    case HelloNotes.timeIndex: timeRank.index = id.low
     case HelloNotes.offerHead:
       var head = SnapshotOffer()
       head.file.generation = UInt32(truncatingIfNeeded: id.low)

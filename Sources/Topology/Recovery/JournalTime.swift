@@ -1,3 +1,4 @@
+import ServerWire
 import Wire
 
 /// What a journal records about the cluster time; see `ClusterClock`.
@@ -7,18 +8,16 @@ package struct JournalTime: Equatable, Sendable {
 
   /// The cluster that wrote the journal.
   package let cluster: ClusterID
-  private let foundingGeneration: UInt32
-  /// The timeline that the journal's node followed. It is 0 below feature level 4.
-  package let timeline: UInt32
+  /// The journal with the highest rank decides the time. Its timeline is 0 below feature level 4.
+  package let rank: TimeRank
   /// Milliseconds by which the machine's clock was ahead of the cluster time.
   package var clockError: Int64
 
   package init(_ topology: Topology, timeline: UInt32, clockError: Int64) {
-    (cluster, foundingGeneration) = (topology.cluster, topology.foundingGeneration)
-    (self.timeline, self.clockError) = (timeline, clockError)
+    // Survivors begin a run before they have the journals, and with it the time, of the previous one.
+    let runs: [DataHistory.Run] = topology.history.runs
+    let served: DataHistory.Run = topology.awaitsAllJournals && runs.count > 1 ? runs[1] : runs[0]
+    rank = TimeRank(generation: served.generation, timeline: timeline, index: topology.index.rawValue)
+    (cluster, self.clockError) = (topology.cluster, clockError)
   }
-
-  /// The journal with the highest rank decides the time: that of the latest cluster, and of its newest timeline. The
-  /// topology cannot tell, because a member that is down may follow the log while its time is wrong.
-  package var rank: UInt64 { UInt64(foundingGeneration) << 32 | UInt64(timeline) }
 }
