@@ -225,6 +225,9 @@ final class TestNode {
   /// Moves the monotonic clock, without a turn.
   func tick(nanoseconds: UInt64) { monotonic += nanoseconds }
 
+  /// Sets the cluster time back, without a turn.
+  func stepBack(milliseconds: UInt64) { wall -= milliseconds }
+
   /// Lets time pass, waking each core no earlier than its deadline says.
   func advance(_ milliseconds: Int) {
     let end = monotonic + UInt64(milliseconds) * 1_000_000

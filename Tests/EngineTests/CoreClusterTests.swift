@@ -75,6 +75,38 @@ struct CoreClusterTests {
     #expect(clients[0].takeAnswers().map(\.status) == [504])
   }
 
+  @Test("after the cluster time steps back, a lease map extends only keys from before the outage", arguments: [1, 2])
+  func leaseMapAfterStepBack(cores: Int) {
+    let node = TestNode(cores: cores)
+    func setLease(until end: UInt64) {
+      node.lease = end
+      for core in 0..<cores { node.turn(core) }
+    }
+    func keys() -> [String] { ["old", "new"].filter { node.ask("GET", "/v1/maps/m/\($0)").status == 200 } }
+    node.adopt(view())
+    #expect(node.ask("PUT", "/v1/maps/m/old?ttl=5s", body: "up").status == 201)
+
+    // The partitions' start times are recorded 3 s after the time to which the node returns.
+    node.advance(3100)
+    var settings = MapSettings()
+    (settings.isLease, settings.timeToLive) = (true, 8000)
+    let command = TopologyCommand.setMap(MapEntry(name: Array("m".utf8), settings: settings))
+    node.adopt(view(change: { $0.apply(command, at: LogIndex(2)) }))
+    setLease(until: 0)
+    node.stepBack(milliseconds: 3000)
+    setLease(until: .max)
+
+    #expect(node.ask("PUT", "/v1/maps/m/new?ttl=1s", body: "up").status == 201)
+    node.advance(750)
+    #expect(keys() == ["old", "new"])
+    node.advance(750)
+    #expect(keys() == ["old"])
+    node.advance(6000)
+    #expect(keys() == ["old"])
+    node.advance(1500)
+    #expect(keys().isEmpty)
+  }
+
   // MARK: Waiting
 
   @Test("requests for keys wait while the node seeks its cluster, the first write until the cluster has noted it")
