@@ -369,7 +369,7 @@ package final class ControlPlane {
     cluster = founding.cluster
     if members.count == 1, discovery.ignoresMissingNodes { mayServeAlone = true }
     if let time = cluster.foundingTime {
-      clock.found(cluster, at: time, proposersError: isProposer ? discovery.resumed.clockError ?? 0 : nil, now: now)
+      clock.found(cluster, at: isProposer ? discovery.clock.proposed?.time(now) : time, now: now)
     }
     parts.place(Raft(founding: id, topology: topology, isProposer: isProposer, settings: settings, now: now))
     parts.place(topology)

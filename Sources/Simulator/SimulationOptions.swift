@@ -92,6 +92,8 @@ package struct SimulationOptions: Sendable {
   package var splitsCluster: Bool = false
   /// Whether it is `World.runMissedPause`.
   package var pausesMajority: Bool = false
+  /// Whether it is `World.runWrongClock`.
+  package var hasWrongClock: Bool = false
   /// Their nodes have journals. Without them they save snapshots only, as with members of 0.3.0.
   package var hasJournals = false
   /// The sizes at which stores split their tables, indexes and segments.

@@ -152,7 +152,7 @@ extension ClusterID {
   /// The feature level that the cluster began with.
   package var foundingLevel: UInt8 { high & 0xFF == ClusterID.mark ? UInt8(high >> 8 & 0x7F) : 0 }
   var isFoundedToRestore: Bool { foundingLevel >= Feature.restarts.level && high >> 15 & 1 == 1 }
-  /// When it was founded by its proposer's clock, in milliseconds since 1970; nil of one without a level.
+  /// When it was founded as its proposer saw it, in milliseconds since 1970; nil of one without a level.
   package var foundingTime: UInt64? { foundingLevel > 0 ? low >> 16 : nil }
 
   /// The epoch of each partition's first owner. A cluster that was founded anew, after all nodes had ended, must not

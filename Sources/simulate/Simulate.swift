@@ -35,6 +35,7 @@ import Topology
       --power          the same with journals: torn writes, flipped bits and failed syncs
       --split          kvd recover on a minority that is only cut off
       --pause          a minority misses a pause of the others
+      --clock          one machine boots with a wrong clock after a power failure
       --shards MODE    a focused mode with cores that have no partitions
       --all-modes      each seed in another focused mode
     """

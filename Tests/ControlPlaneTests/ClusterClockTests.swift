@@ -2,6 +2,7 @@ import Testing
 
 @testable import ClusterTestSupport
 @testable import ControlPlane
+@testable import ServerWire
 @testable import Topology
 
 /// The time by which values expire, on machines whose clocks are wrong.
@@ -90,6 +91,66 @@ import Testing
     }
     #expect(group.run { $0.active().count == 3 })
     for node in 0..<3 { #expect(abs(Int(group.clock(node) - group.time(node)) - 60_000) <= 1000) }
+  }
+
+  @Test("one wrong clock does not decide the time of a restart", arguments: 0..<3, [3_600_000, -3_600_000])
+  func wrongClock(wrong: Int, ahead: Int) throws {
+    let journal = JournalTime(try #require(three().nodes[0].topology), timeline: 1, clockError: 0)
+    var group = ControlGroup()
+    for node in 0..<3 {
+      group.start(ahead: node == wrong ? ahead : 0)
+      group.nodes[node].resumeTime(journal, notBefore: group.wall - 600_000, now: group.now)
+    }
+    #expect(group.run { $0.active().count == 3 })
+    for node in 0..<3 { #expect(abs(Int(group.time(node)) - Int(group.clock((wrong + 1) % 3))) <= 1000) }
+  }
+
+  @Test("a clock that is corrected while the nodes wait does not move the time of a restart", arguments: 0..<3)
+  func correctedClock(wrong: Int) throws {
+    let journal = JournalTime(try #require(three().nodes[0].topology), timeline: 1, clockError: 0)
+    var group = ControlGroup()
+    for node in 0..<3 {
+      group.start(ahead: node == wrong ? -3_600_000 : 0)
+      group.nodes[node].resumeTime(journal, notBefore: group.wall - 600_000, now: group.now)
+    }
+    group.ahead[wrong] = 0
+    #expect(group.run { $0.active().count == 3 })
+    for node in 0..<3 { #expect(abs(Int(group.time(node)) - Int(group.clock(node))) <= 1000) }
+  }
+
+  @Test("a single node follows a clock that is set back before it resumes", arguments: [false, true])
+  func clockSetBack(isScanned: Bool) throws {
+    let journal = JournalTime(try #require(three().nodes[0].topology), timeline: 1, clockError: 0)
+    var group = ControlGroup()
+    group.start(ahead: 3_600_000)
+    if isScanned { group.nodes[0].resumeTime(journal, notBefore: group.wall, now: group.now) }
+    group.ahead[0] = 0
+    group.run(milliseconds: 50)
+    if !isScanned { group.nodes[0].resumeTime(journal, notBefore: group.wall, now: group.now) }
+    #expect(group.run { $0.active().count == 1 })
+    #expect(abs(Int(group.time(0)) - Int(group.clock(0))) <= 1000)
+  }
+
+  @Test("the median of the estimates decides, within the bounds that the newest journals set")
+  func combinedEstimates() {
+    func estimate(_ time: UInt64, timeline: UInt32, index: UInt64, savedUntil: UInt64) -> TimeEstimate {
+      TimeEstimate(time: time, rank: TimeRank(timeline: timeline, index: index), savedUntil: savedUntil, now: 0)
+    }
+    func combine(newest: [UInt64], older: [UInt64] = [], outdated: [UInt64] = []) -> UInt64? {
+      var estimates = newest.map { estimate($0, timeline: 2, index: 2, savedUntil: min($0, 50)) }
+      estimates += older.map { estimate($0, timeline: 2, index: 1, savedUntil: 10) }
+      estimates += outdated.map { estimate($0, timeline: 1, index: 3, savedUntil: $0) }
+      return TimeEstimate.combine(estimates, now: 0)?.time(0)
+    }
+    #expect(combine(newest: []) == nil)
+    #expect(combine(newest: [900, 100]) == 100)
+    #expect(combine(newest: [100, 101], older: [900]) == 100)
+    #expect(combine(newest: [900], older: [100, 101]) == 101)
+    #expect(combine(newest: [100], older: [900, 901]) == 100, "the older ones may have missed a pause")
+    #expect(combine(newest: [900], older: [100], outdated: [500]) == 100)
+    #expect(combine(newest: [900], outdated: [100]) == 100)
+    #expect(combine(newest: [100], older: [20]) == 50)
+    #expect(combine(newest: [100, 20]) == 50)
   }
 
   @Test("an upgrade to level 4 begins the first timeline")

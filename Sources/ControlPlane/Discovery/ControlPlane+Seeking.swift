@@ -22,8 +22,10 @@ extension ControlPlane {
   /// - Parameter earliest: the journal's last time. The machine may have booted with a clock that is behind.
   package func resumeTime(_ saved: JournalTime, notBefore earliest: UInt64, now: UInt64) {
     var time: JournalTime = saved
-    time.clockError = min(saved.clockError, Int64(bitPattern: discovery.machineTime(now) &- earliest))
-    discovery.resumed.note(clockError: time.clockError, rank: time.rank, isOwn: true)
+    let machineTime: UInt64 = discovery.clock.machineTime(now)
+    time.clockError = min(saved.clockError, Int64(bitPattern: machineTime &- earliest))
+    let estimate: UInt64 = machineTime &- UInt64(bitPattern: time.clockError)
+    discovery.clock.own = TimeEstimate(time: estimate, rank: time.rank, savedUntil: earliest, now: now)
     journalTime = time
   }
 

@@ -64,9 +64,7 @@ package struct Discovery: Sendable {
   private static var quickHellos: Int { 4 }
   /// The feature level of a cluster that this node is too old for, and when it was heard last.
   private(set) var outdatedBy: (level: UInt8, heard: UInt64)?
-  /// Milliseconds since 1970 when the clock of `now` began.
-  private let epoch: UInt64
-  var resumed: ResumedTime = ResumedTime()
+  var clock: StartingTime
   var waiting = WaitStatus()
 
   var output: [Message] = []
@@ -84,7 +82,7 @@ package struct Discovery: Sendable {
     joinListDeadline = now + settings.joinListTimeout
     stableSince = now
     nextHello = now
-    epoch = wall &- now / ClusterSettings.millisecond
+    clock = StartingTime(wall: wall, now: now)
     set = [id]
   }
 
@@ -162,7 +160,9 @@ package struct Discovery: Sendable {
     let stand: Stand =
       hasNeighbour(now) ? .hasNeighbour : now < givesUpUntil ? .givesUp : waiting.reason == nil ? .free : .heldUp
     var notes: HelloNotes = HelloNotes(level: settings.level, offer: snapshots.offer(now))
-    if resumed.clockError != nil { (notes.time, notes.timeRank) = (time(now), resumed.rank) }
+    if let own: TimeEstimate = clock.own {
+      (notes.time, notes.timeRank, notes.savedUntil) = (own.time(now), own.rank, own.savedUntil)
+    }
     return Hello(
       nameHash: nameHash, isMember: false, isWritten: false, expect: UInt8(clamping: settings.expect),
       size: stand.rawValue, index: LogIndex(0), leader: .none, leaderAddress: .none,
@@ -170,9 +170,11 @@ package struct Discovery: Sendable {
   }
 
   /// The time of a cluster that is founded now, in milliseconds since 1970.
-  func time(_ now: UInt64) -> UInt64 { machineTime(now) &- UInt64(bitPattern: resumed.clockError ?? 0) }
+  func time(_ now: UInt64) -> UInt64 { estimate(now)?.time(now) ?? clock.machineTime(now) }
 
-  func machineTime(_ now: UInt64) -> UInt64 { epoch &+ now / ClusterSettings.millisecond }
+  private func estimate(_ now: UInt64) -> TimeEstimate? {
+    TimeEstimate.combine(([clock.own] + seekers.map(\.estimate)).compactMap(\.self), now: now)
+  }
 
   // MARK: Neighbours
 
@@ -259,6 +261,7 @@ package struct Discovery: Sendable {
       return
     }
     ballot += 1
+    clock.proposed = estimate(now)
     let cluster = foundingID(members, now, &chance)
     let founders = members.map { member in
       Founder(id: member, address: seekers.first { $0.id == member }?.address ?? .none)
@@ -476,12 +479,9 @@ package struct Discovery: Sendable {
 
   private mutating func note(_ hello: Hello, _ from: NodeID, _ address: PeerAddress, _ now: UInt64) {
     snapshots.note(hello.notes.offer, from: from, address, now)
-    if let time: UInt64 = hello.notes.time {
-      resumed.note(clockError: Int64(bitPattern: machineTime(now) &- time), rank: hello.notes.timeRank, isOwn: false)
-    }
     let seeker = Seeker(
       id: from, address: address, heard: now, expect: hello.expect, seen: hello.seen, level: hello.notes.level,
-      stand: Stand(rawValue: hello.size) ?? .free)
+      stand: Stand(rawValue: hello.size) ?? .free, estimate: TimeEstimate(hello.notes, now: now))
     if let place = seekers.firstIndex(where: { $0.id >= from }) {
       if seekers[place].id == from { seekers[place] = seeker } else { seekers.insert(seeker, at: place) }
     } else {

@@ -12,6 +12,8 @@ extension Discovery {
     /// The feature level that it understands.
     var level: UInt8
     var stand: Stand
+    /// Nil if it has no journal.
+    var estimate: TimeEstimate?
   }
 
   /// What a seeker says of itself in the field where a member says how many they are. Released nodes say and read 0.

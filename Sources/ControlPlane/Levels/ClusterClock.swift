@@ -99,12 +99,11 @@ package struct ClusterClock: Equatable, Sendable {
   /// Makes this clock's time take precedence over that of nodes which have not heard from it.
   fileprivate mutating func beginTimeline() { if timeline < .max { timeline += 1 } }
 
-  /// Starts the time of a new cluster, which its proposer decides. Both arguments are in milliseconds.
+  /// Starts the time of a new cluster, which its proposer decides.
   ///
-  /// - Parameter proposersError: how far this machine's clock is ahead of that time; nil unless it is the proposer.
-  mutating func found(_ cluster: ClusterID, at time: UInt64, proposersError: Int64?, now: UInt64) {
-    let own: UInt64? = proposersError.map { now &+ UInt64(bitPattern: wallOffset &- $0 &* 1_000_000) }
-    observe(own ?? time &* 1_000_000, of: cluster, now: now)
+  /// - Parameter time: milliseconds since 1970; nil for the machine's time.
+  mutating func found(_ cluster: ClusterID, at time: UInt64?, now: UInt64) {
+    observe(time.map { $0 &* 1_000_000 } ?? now &+ UInt64(bitPattern: wallOffset), of: cluster, now: now)
   }
 
   /// Makes the leader's time that of a cluster that was founded without one.
@@ -117,7 +116,7 @@ package struct ClusterClock: Equatable, Sendable {
 extension ControlPlane {
   /// Takes the machine's time at `now`, in milliseconds since 1970. It may jump in either direction.
   package func setWall(_ wall: UInt64, now: UInt64) {
-    if parts.hasRaft { clock.join(cluster) }
+    if parts.hasRaft { clock.join(cluster) } else { discovery.clock.observe(wall: wall, now: now) }
     if clock.observe(wall: wall, now: now), parts.hasRaft { parts.raft.dropLeases(now) }
   }
 

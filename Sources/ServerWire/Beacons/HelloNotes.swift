@@ -11,12 +11,14 @@ package struct HelloNotes: Equatable, Sendable {
   package var clusterLevel: UInt8 = 0
 
   /// The time of the sender's cluster, in milliseconds since 1970; nil if it has no time of its own. A seeker with a
-  /// journal announces the time with which its cluster would resume.
+  /// journal announces its own estimate of that time.
   package var time: UInt64?
   /// The timeline that `time` belongs to; see `ClusterClock`.
   package var timeline: UInt32 = 0
-  /// How new the journal is that a seeker's `time` comes from; see `ResumedTime`.
+  /// How new the journal is that a seeker's `time` comes from; see `TimeEstimate`.
   package var timeRank: TimeRank = TimeRank()
+  /// The cluster time up to which that journal has all changes.
+  package var savedUntil: UInt64 = 0
 
   /// The files of a seeker that has any, or has a data directory. Of a member: the one that its cluster awaits.
   package var offer: SnapshotOffer?
@@ -57,6 +59,7 @@ package struct HelloNotes: Equatable, Sendable {
   private static let timeline: UInt64 = 14
   private static let timeRank: UInt64 = 15
   private static let timeIndex: UInt64 = 16
+  private static let savedUntil: UInt64 = 17
 
   /// What stands for the notes in the list of seekers: nothing where there is nothing to say.
   var ids: [NodeID] {
@@ -88,6 +91,7 @@ package struct HelloNotes: Equatable, Sendable {
     if timeRank != TimeRank() {
       ids.append(Self.id(Self.timeRank, UInt64(timeRank.generation) | UInt64(timeRank.timeline) << 32))
       ids.append(Self.id(Self.timeIndex, timeRank.index))
+      ids.append(Self.id(Self.savedUntil, savedUntil))
     }
     guard let offer else { return ids }
     let generations = offer.lineage.map(UInt64.init) + [UInt64(UInt32.max)]
@@ -119,6 +123,7 @@ package struct HelloNotes: Equatable, Sendable {
     case HelloNotes.timeRank:
       (timeRank.generation, timeRank.timeline) = (UInt32(truncatingIfNeeded: id.low), UInt32(id.low >> 32))
     case HelloNotes.timeIndex: timeRank.index = id.low
+    case HelloNotes.savedUntil: savedUntil = id.low
     case HelloNotes.offerHead:
       var head = SnapshotOffer()
       head.file.generation = UInt32(truncatingIfNeeded: id.low)

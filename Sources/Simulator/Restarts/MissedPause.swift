@@ -81,7 +81,7 @@ extension World {
   }
 
   /// Tries one lock after another, since a request that fails may have been applied.
-  private mutating func takeLock(at number: Int) -> (path: String, expiry: UInt64) {
+  mutating func takeLock(at number: Int) -> (path: String, expiry: UInt64) {
     let query: String = "?timeout=300ms&ttl=\(Self.lockLife)ms" + (options.hasJournals ? "&sync=true" : "")
     var lock: (path: String, expiry: UInt64) = ("", 0)
     require("the majority grants no lock") { world in
@@ -92,7 +92,7 @@ extension World {
     return lock
   }
 
-  private mutating func checkLock(_ lock: (path: String, expiry: UInt64), at number: Int) {
+  mutating func checkLock(_ lock: (path: String, expiry: UInt64), at number: Int) {
     var response: HTTPResponse?
     require("n\(number) does not serve the lock") { world in
       response = world.request(number, "GET", lock.path + "?read=linearizable&timeout=300ms")

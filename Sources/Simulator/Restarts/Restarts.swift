@@ -60,6 +60,7 @@ extension World {
     defer { if isRunning { report.convergence = 0 } }
     guard !options.splitsCluster else { return runMistakenRecovery() }
     guard !options.pausesMajority else { return runMissedPause() }
+    guard !options.hasWrongClock else { return runWrongClock() }
     guard options.node.snapshotInterval != nil else { return runPowerFailures() }
     if options.hasJournals {
       runRollback()

@@ -8,7 +8,7 @@ package struct JournalTime: Equatable, Sendable {
 
   /// The cluster that wrote the journal.
   package let cluster: ClusterID
-  /// The journal with the highest rank decides the time. Its timeline is 0 below feature level 4.
+  /// The journals with the highest rank bound the time. Its timeline is 0 below feature level 4.
   package let rank: TimeRank
   /// Milliseconds by which the machine's clock was ahead of the cluster time.
   package var clockError: Int64
