@@ -90,6 +90,8 @@ def test_a_node_that_missed_a_pause_of_the_others_does_not_shorten_a_lock(cluste
     cluster.network.restore()
     cluster.until_one()
     cluster.until_in_step(list(machines))
+    # If the node returned before it was marked down, its copies count as in step while TCP still retransmits the write.
+    until(lambda: absent.call("GET", "/lock").status == 200, "the lock reaches the node that was cut off", 20)
     for node in machines:
         remaining = int(node.call("GET", "/lock").header("Kvd-TTL").removesuffix("ms")) / 1000
         assert remaining == pytest.approx(expiry - time.monotonic(), abs=3)
