@@ -98,6 +98,39 @@ def test_a_node_that_missed_a_pause_of_the_others_does_not_shorten_a_lock(cluste
 
 
 @pytest.mark.extended
+def test_fencing_tokens_increase_if_a_node_returns_right_after_a_pause_of_both_clocks(cluster, tmp_path):
+    # The scale leaves several seconds in which the absent node can return without having been marked down.
+    machines = start_machines(cluster, tmp_path, lambda host: ("--timeout-scale", "8"))
+    leader = cluster.goose()
+    absent = next(node for node in machines if node is not leader)
+    majority = [node for node in machines if node is not absent]
+    cluster.network.isolate(absent.host)
+    with paused(majority, 20.05):
+        for node in majority:
+            set_back(machines[node], 20, 20)
+
+    def acquire(key):
+        """Returns the fencing token, or None if the lock is taken or unavailable."""
+        response = leader.call("PUT", f"/{key}?ttl=15s&timeout=300ms", "v", headers={"If-None-Match": "*"})
+        if response.status != 201:
+            return None
+        _, epoch, offset = response.header("ETag").strip('"').split("-")
+        return int(epoch), int(offset)
+
+    numbers = itertools.count()
+
+    def acquire_any():
+        """Each attempt uses another key, since some are on the absent node."""
+        key = f"lock{next(numbers)}"
+        token = acquire(key)
+        return token and (key, token)
+
+    key, first = until(acquire_any, "the majority resumes", 30)
+    cluster.network.restore()
+    assert until(lambda: acquire(key), "the lock has a second holder", 60) > first
+
+
+@pytest.mark.extended
 def test_the_directory_of_a_node_that_missed_a_pause_expires_no_key_in_a_merged_snapshot(cluster, tmp_path):
     directories = {host: tmp_path / f"data-{host.port}" for host in cluster.network.hosts}
     machines = start_machines(cluster, tmp_path, lambda host: ("--data-dir", str(directories[host])), copies=1)
