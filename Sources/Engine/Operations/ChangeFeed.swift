@@ -10,6 +10,13 @@ struct ChangeFeed {
     var record: RecordBookmark
   }
 
+  /// The readers that wait for one prefix of a map, including those that have timed out since the last sweep.
+  private struct Group {
+    let map: UInt64
+    let prefixLength: Int
+    var readers: [HeldOperation] = []
+  }
+
   /// A number by chance; another one whenever the core's partitions change, since numbers of before say nothing then.
   private(set) var id: UInt32 = 0
   /// The number of the change that comes next.
@@ -19,14 +26,19 @@ struct ChangeFeed {
   var seen: [UInt64] = []
   /// Partitions that may have more, by their index.
   var changed = PartitionSet()
-  /// Maps that are watched, by `number(of:)`, and until when they were asked for (monotonic nanoseconds).
-  private var maps: [UInt64: UInt64] = [:]
+  /// Maps that are watched, by `number(of:)`: the number from which their changes are noted, and until when they were
+  /// asked for (monotonic nanoseconds).
+  private var maps: [UInt64: (since: UInt64, until: UInt64)] = [:]
   /// Who waits for changes of keys that begin alike, by a hash of map and prefix; and by map, how many do so for
   /// prefixes of each length. So a change finds those whom it concerns, however many wait.
-  private var waiting: [UInt64: [HeldOperation]] = [:]
+  private var waiting: [UInt64: Group] = [:]
   private var lengths: [UInt64: [(length: Int, readers: Int)]] = [:]
-  /// When `forget` next visits all maps (monotonic nanoseconds).
+  private var readerCount: Int = 0
+  /// When `forget` next sweeps (monotonic nanoseconds).
   private var nextSweep: UInt64 = 0
+  /// How many maps and readers their last sweeps have left.
+  private var keptMaps: Int = 0
+  private var keptReaders: Int = 0
 
   /// Changes that are remembered.
   static var capacity: Int { 1 << 15 }
@@ -37,7 +49,7 @@ struct ChangeFeed {
   /// Whether anybody watches.
   var isUsed: Bool { id != 0 }
   /// All that wait.
-  var all: [HeldOperation] { waiting.sorted { $0.key < $1.key }.flatMap(\.value) }
+  var all: [HeldOperation] { waiting.sorted { $0.key < $1.key }.flatMap(\.value.readers) }
 
   /// What a map is known by.
   static func number(of map: UnsafeRawBufferPointer) -> UInt64 { xxh3(map.baseAddress, count: map.count, seed: 7) }
@@ -53,16 +65,24 @@ struct ChangeFeed {
     }
   }
 
-  /// Whether all changes from this number on are remembered.
-  func remembers(_ feed: UInt32, from number: UInt64) -> Bool {
-    feed == id && number <= next && next - number <= UInt64(ChangeFeed.capacity)
+  /// Whether all changes of a map from this number on are remembered.
+  func remembers(_ map: UInt64, in feed: UInt32, from number: UInt64) -> Bool {
+    guard feed == id, let since: UInt64 = maps[map]?.since else { return false }
+    return since <= number && number <= next && next - number <= UInt64(ChangeFeed.capacity)
   }
 
   /// The change of a number that is remembered.
   subscript(number: UInt64) -> Change { ring[Int(number % UInt64(ChangeFeed.capacity))] }
 
   /// Follows a map until a reader's wait ends (monotonic nanoseconds), and for a grace period after that.
-  mutating func follow(_ map: UInt64, until end: UInt64) { maps[map] = max(end, maps[map] ?? 0) }
+  ///
+  /// Sweeps the maps and the readers whenever they have doubled, so they stay proportional to those in use.
+  mutating func follow(_ map: UInt64, until end: UInt64, now: UInt64, _ postponed: borrowing PostponedOperations) {
+    let (since, until): (UInt64, UInt64) = maps[map] ?? (next, 0)
+    maps[map] = (since, max(end, until))
+    if maps.count >= max(64, 2 * keptMaps) { sweepMaps(now: now) }
+    if readerCount >= max(64, 2 * keptReaders) { sweepReaders(postponed) }
+  }
 
   /// Whether changes of a map are noted.
   func follows(_ map: UInt64) -> Bool { maps[map] != nil }
@@ -78,11 +98,13 @@ struct ChangeFeed {
 
   /// Keeps a reader until a key changes that begins like this.
   mutating func wait(_ map: UInt64, _ prefix: UnsafeRawBufferPointer, _ reader: HeldOperation) {
-    waiting[ChangeFeed.number(of: map, prefix), default: []].append(reader)
+    waiting[ChangeFeed.number(of: map, prefix), default: Group(map: map, prefixLength: prefix.count)].readers
+      .append(reader)
     count(map, prefix.count, 1)
   }
 
   private mutating func count(_ map: UInt64, _ length: Int, _ change: Int) {
+    readerCount += change
     if let place = lengths[map]?.firstIndex(where: { $0.length == length }) {
       lengths[map]![place].readers += change
     } else {
@@ -90,14 +112,9 @@ struct ChangeFeed {
     }
   }
 
-  /// How many wait for a prefix.
-  func readerCount(of map: UInt64, _ prefix: UnsafeRawBufferPointer) -> Int {
-    waiting[ChangeFeed.number(of: map, prefix)]?.count ?? 0
-  }
-
-  /// Those, which wait no longer.
-  mutating func take(_ map: UInt64, _ prefix: UnsafeRawBufferPointer) -> [HeldOperation] {
-    guard let readers = waiting.removeValue(forKey: ChangeFeed.number(of: map, prefix)) else { return [] }
+  /// Removes and returns the readers of a prefix.
+  private mutating func take(_ map: UInt64, _ prefix: UnsafeRawBufferPointer) -> [HeldOperation] {
+    guard let readers = waiting.removeValue(forKey: ChangeFeed.number(of: map, prefix))?.readers else { return [] }
     count(map, prefix.count, -readers.count)
     return readers
   }
@@ -114,17 +131,45 @@ struct ChangeFeed {
   }
 
   /// Ends it where nobody has asked for long; gives back what is left of readers.
-  mutating func forget(now: UInt64) -> [HeldOperation] {
+  mutating func forget(now: UInt64, _ postponed: borrowing PostponedOperations) -> [HeldOperation] {
     guard now >= nextSweep else { return [] }
-    // The interval grows with the maps, so that an idle node does not pay for them.
-    nextSweep = now + UInt64(maps.count / 16) * ChangeFeed.interval
-    maps = maps.filter { now < $0.value + ChangeFeed.patience }
+    sweepMaps(now: now)
+    sweepReaders(postponed)
+    // The interval grows with the entries, so that an idle node pays little for them.
+    nextSweep = now + min(UInt64((keptMaps + keptReaders) / 16) * ChangeFeed.interval, ChangeFeed.patience)
+    guard maps.isEmpty else { return [] }
+    defer { self = ChangeFeed() }
+    return all
+  }
+
+  /// Drops the maps that nobody has asked for recently.
+  private mutating func sweepMaps(now: UInt64) {
+    let followed: Int = maps.count
+    maps = maps.filter { now < $0.value.until + ChangeFeed.patience }
+    keptMaps = maps.count
+    // A placeholder separates the positions of a dropped map's readers from the number at which it is followed again.
+    if keptMaps < followed { note(Change(map: 0, record: RecordBookmark())) }
+    dropUnusedLengths()
+  }
+
+  /// Frees the readers that have timed out.
+  private mutating func sweepReaders(_ postponed: borrowing PostponedOperations) {
+    for (number, group) in exchange(&waiting, with: [:]) {
+      var kept: Group = Group(map: group.map, prefixLength: group.prefixLength)
+      for reader in group.readers {
+        if postponed.find(reader.token) != nil { kept.readers.append(reader) } else { reader.deallocate() }
+      }
+      count(group.map, group.prefixLength, kept.readers.count - group.readers.count)
+      if !kept.readers.isEmpty { waiting[number] = kept }
+    }
+    keptReaders = readerCount
+    dropUnusedLengths()
+  }
+
+  private mutating func dropUnusedLengths() {
     lengths = lengths.compactMapValues { all in
       let used = all.filter { $0.readers > 0 }
       return used.isEmpty ? nil : used
     }
-    guard maps.isEmpty else { return [] }
-    defer { self = ChangeFeed() }
-    return all
   }
 }

@@ -21,10 +21,11 @@ extension Core {
     let map = ChangeFeed.number(of: UnsafeRawBufferPointer(start: key.map, count: key.mapCount))
     if !operations.feed.isUsed { beginFeed() }
     advanceFeed()
-    operations.feed.follow(map, until: monotonic + UInt64(operation.pointee.options.timeout) * 1_000_000)
+    let timeout = UInt64(operation.pointee.options.timeout)
+    operations.feed.follow(map, until: monotonic + timeout * 1_000_000, now: monotonic, operations.postponed)
     var page: ChangePage
     var records = RecordList(capacity: 8)
-    let isFollowing = operations.feed.remembers(request.feed, from: request.next)
+    let isFollowing = operations.feed.remembers(map, in: request.feed, from: request.next)
     if isFollowing {
       page = operations.feed.laterChanges(request, map, key, into: &records, shard)
     } else if request.places.isEmpty {
@@ -51,7 +52,6 @@ extension Core {
       operations.queue.backlog.pace(.changeReads, nanoseconds: records[records.count - 1].room, now: monotonic)
       return InPlaceChange.result(page, records, &shard.turn.scratch)
     }
-    let timeout = UInt64(operation.pointee.options.timeout)
     // A first answer never waits. It is empty where this node may tell nothing, as between two leases, and the reader
     // has to hear that to ask again.
     guard isFollowing, page.isWhole, page.count == 0, page.places.isEmpty, timeout > 0, !isShuttingDown,
@@ -94,9 +94,7 @@ extension Core {
     let bytes = withUnsafePointer(to: kept) { RequestForm($0).copy() }
     let reader = HeldOperation(
       token: token, partition: partition, isRelayed: operation.pointee.isRelayed, bytes: bytes, wait: .message)
-    let prefix = ChangeFeed.prefix(operation.pointee.key)
-    operations.feed.wait(map, prefix, reader)
-    operations.dropReaders(ofMap: map, prefix)
+    operations.feed.wait(map, ChangeFeed.prefix(operation.pointee.key), reader)
     return nil
   }
 
@@ -178,7 +176,7 @@ extension Core {
     guard monotonic >= operations.nextForget else { return }
     operations.nextForget = monotonic + ChangeFeed.interval
     if shard.isReplicated || !operations.readers.isWaiting {
-      for reader in operations.feed.forget(now: monotonic) { operations.readers.wake(reader) }
+      for reader in operations.feed.forget(now: monotonic, operations.postponed) { operations.readers.wake(reader) }
     }
     shard.store.isWatched = operations.feed.isUsed
     shard.keepRemovals()

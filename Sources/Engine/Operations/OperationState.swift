@@ -78,25 +78,12 @@ struct OperationState: ~Copyable {
     readers.wakeAll { !routes.owns($0) }
   }
 
-  /// Frees the readers of a prefix that have timed out, whenever their number has doubled.
-  mutating func dropReaders(ofMap map: UInt64, _ prefix: UnsafeRawBufferPointer) {
-    guard OperationState.hasDoubled(feed.readerCount(of: map, prefix)) else { return }
-    for reader in feed.take(map, prefix) where isAwaited(reader) { feed.wait(map, prefix, reader) }
-  }
-
-  /// The same of those who wait for another ring.
+  /// Removes the readers of the ring that have timed out, whenever their number has doubled.
   mutating func dropRingReaders() {
     if OperationState.hasDoubled(ringReaders.count) { ringReaders.removeAll { postponed.find($0) == nil } }
   }
 
   private static func hasDoubled(_ count: Int) -> Bool { count >= 64 && count & (count - 1) == 0 }
-
-  /// Whether somebody waits for it still; its memory is freed otherwise.
-  private func isAwaited(_ reader: HeldOperation) -> Bool {
-    if postponed.find(reader.token) != nil { return true }
-    reader.deallocate()
-    return false
-  }
 
   /// A result may leave with others until `due`.
   mutating func giveLater(_ token: WaitToken, due: UInt64) {
