@@ -1,5 +1,8 @@
 """Names that clients cannot delete are freed when they are no longer used."""
 
+import time
+from contextlib import ExitStack
+
 import pytest
 
 from http1 import request
@@ -14,19 +17,27 @@ def heap(node):
     return metric(node, 'kvd_memory_bytes{kind="other"}')
 
 
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize("query", ["map={:0180}&prefix=", "map=m&prefix={}"])
 def test_watched_names_are_freed(start, query):
     node = start("--cores", "1", memory="32MiB")
 
-    def heap_after(numbers):
-        for number in numbers:
-            with Events(node, f"/v1/watch?from=now&{query.format(number)}{'p' * 4000}") as events:
-                events.until("mark")
-        return heap(node)
+    def watch(number):
+        return Events(node, f"/v1/watch?from=now&{query.format(number)}{'p' * 4000}")
 
-    before = heap_after(range(500))
-    # The prefixes alone have 8 MB.
-    assert heap_after(range(500, 2500)) - before < 3 << 20
+    def heap_after(numbers):
+        for first in numbers[::10]:
+            began = time.monotonic()
+            # Streams that stay open for a moment leave a poll behind, which times out later.
+            with ExitStack() as streams:
+                for number in range(first, first + 10):
+                    streams.enter_context(watch(number)).until("mark")
+            # The rate decides how many polls are waiting at a time.
+            lasts(max(0, began + 0.04 - time.monotonic()))
+        return node.anonymous_bytes()
+
+    before = heap_after(range(6000))
+    assert heap_after(range(6000, 20_000)) - before < 4 << 20
 
 
 def test_worker_types_are_freed(start):
@@ -37,7 +48,7 @@ def test_worker_types_are_freed(start):
         for first in numbers[::500]:
             assert set(get_all(node, (f"/v1/maps/m?handle=t{first + number}" for number in range(500)))) == {204}
             lasts(0.4)
-        return heap(node)
+        return node.anonymous_bytes()
 
     def accepts_jobs():
         node.call("GET", "/v1/maps/m?handle=new")

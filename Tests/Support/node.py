@@ -180,6 +180,11 @@ class Node:
         pages = int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1])
         return pages * os.sysconf("SC_PAGE_SIZE")
 
+    def anonymous_bytes(self):
+        """Resident memory without mapped files. A node unmaps 10 MB of its code a second or two after it starts."""
+        resident, shared = map(int, Path(f"/proc/{self.process.pid}/statm").read_text().split()[1:3])
+        return (resident - shared) * os.sysconf("SC_PAGE_SIZE")
+
     def send_signal(self, number):
         self.process.send_signal(number)
 
