@@ -147,7 +147,7 @@ struct ChangeFeed {
     let followed: Int = maps.count
     maps = maps.filter { now < $0.value.until + ChangeFeed.patience }
     keptMaps = maps.count
-    // A placeholder separates the positions of a dropped map's readers from the number at which it is followed again.
+    // Consuming a sequence number invalidates the positions of a dropped map, even if it is followed again.
     if keptMaps < followed { note(Change(map: 0, record: RecordBookmark())) }
     dropUnusedLengths()
   }
