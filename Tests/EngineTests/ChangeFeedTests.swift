@@ -39,13 +39,28 @@ import Wire
     for reader in woken + feed.all { reader.deallocate() }
   }
 
+  @Test("the footprint counts readers until they are woken or swept")
+  func footprint() {
+    var feed = startedFeed()
+    let postponed = PostponedOperations()
+    for map: UInt64 in 1...2 { feed.follow(map, until: 0, now: 0, postponed) }
+    let idle = feed.footprint
+    for map: UInt64 in 1...2 { feed.wait(map, noPrefix, reader(.none)) }
+    let each = (feed.footprint - idle) / 2
+    #expect(idle > 0 && each > 8)
+    for reader in feed.take(1, changed: noPrefix) { reader.deallocate() }
+    #expect(feed.footprint == idle + each)
+    _ = feed.forget(now: second, postponed)
+    #expect(feed.footprint == idle)
+  }
+
   @Test("a position is rejected if its map has not been followed all the time since")
   func droppedMap() {
     var feed = startedFeed()
     let postponed = PostponedOperations()
     feed.follow(1, until: 0, now: 0, postponed)
     feed.follow(2, until: 1000 * second, now: 0, postponed)
-    let (position, later) = (feed.next, ChangeFeed.patience)
+    let (position, later) = (feed.next, ChangeFeed.gracePeriod)
     #expect(feed.remembers(1, in: feed.id, from: position))
     _ = feed.forget(now: later, postponed)
     feed.follow(1, until: later, now: later, postponed)

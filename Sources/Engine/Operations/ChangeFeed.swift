@@ -34,6 +34,7 @@ struct ChangeFeed {
   private var waiting: [UInt64: Group] = [:]
   private var lengths: [UInt64: [(length: Int, readers: Int)]] = [:]
   private var readerCount: Int = 0
+  private var readerBytes: Int = 0
   /// When `forget` next sweeps (monotonic nanoseconds).
   private var nextSweep: UInt64 = 0
   /// How many maps and readers their last sweeps have left.
@@ -43,11 +44,13 @@ struct ChangeFeed {
   /// Changes that are remembered.
   static var capacity: Int { 1 << 15 }
   /// How long a map is followed that nobody asks for, and how often that is checked.
-  static var patience: UInt64 { 60_000_000_000 }
+  static var gracePeriod: UInt64 { 60_000_000_000 }
   static var interval: UInt64 { 1_000_000_000 }
 
   /// Whether anybody watches.
   var isUsed: Bool { id != 0 }
+  /// Bytes of the waiting readers and the followed maps.
+  var footprint: Int { readerBytes + maps.count * MemoryLayout<(UInt64, UInt64, UInt64)>.stride }
   /// All that wait.
   var all: [HeldOperation] { waiting.sorted { $0.key < $1.key }.flatMap(\.value.readers) }
 
@@ -101,6 +104,7 @@ struct ChangeFeed {
     waiting[ChangeFeed.number(of: map, prefix), default: Group(map: map, prefixLength: prefix.count)].readers
       .append(reader)
     count(map, prefix.count, 1)
+    readerBytes += reader.footprint
   }
 
   private mutating func count(_ map: UInt64, _ length: Int, _ change: Int) {
@@ -116,6 +120,7 @@ struct ChangeFeed {
   private mutating func take(_ map: UInt64, _ prefix: UnsafeRawBufferPointer) -> [HeldOperation] {
     guard let readers = waiting.removeValue(forKey: ChangeFeed.number(of: map, prefix))?.readers else { return [] }
     count(map, prefix.count, -readers.count)
+    for reader in readers { readerBytes -= reader.footprint }
     return readers
   }
 
@@ -136,7 +141,7 @@ struct ChangeFeed {
     sweepMaps(now: now)
     sweepReaders(postponed)
     // The interval grows with the entries, so that an idle node pays little for them.
-    nextSweep = now + min(UInt64((keptMaps + keptReaders) / 16) * ChangeFeed.interval, ChangeFeed.patience)
+    nextSweep = now + min(UInt64((keptMaps + keptReaders) / 16) * ChangeFeed.interval, ChangeFeed.gracePeriod)
     guard maps.isEmpty else { return [] }
     defer { self = ChangeFeed() }
     return all
@@ -145,7 +150,7 @@ struct ChangeFeed {
   /// Drops the maps that nobody has asked for recently.
   private mutating func sweepMaps(now: UInt64) {
     let followed: Int = maps.count
-    maps = maps.filter { now < $0.value.until + ChangeFeed.patience }
+    maps = maps.filter { now < $0.value.until + ChangeFeed.gracePeriod }
     keptMaps = maps.count
     // Consuming a sequence number invalidates the positions of a dropped map, even if it is followed again.
     if keptMaps < followed { note(Change(map: 0, record: RecordBookmark())) }
@@ -157,7 +162,12 @@ struct ChangeFeed {
     for (number, group) in exchange(&waiting, with: [:]) {
       var kept: Group = Group(map: group.map, prefixLength: group.prefixLength)
       for reader in group.readers {
-        if postponed.find(reader.token) != nil { kept.readers.append(reader) } else { reader.deallocate() }
+        if postponed.find(reader.token) != nil {
+          kept.readers.append(reader)
+        } else {
+          readerBytes -= reader.footprint
+          reader.deallocate()
+        }
       }
       count(group.map, group.prefixLength, kept.readers.count - group.readers.count)
       if !kept.readers.isEmpty { waiting[number] = kept }

@@ -106,7 +106,7 @@ struct OperationState: ~Copyable {
 
   /// Bytes of the pending operations that are not in the transit account.
   var footprint: Int {
-    postponed.count * MemoryLayout<PostponedOperation>.stride + readers.bytes
+    postponed.count * MemoryLayout<PostponedOperation>.stride + readers.bytes + feed.footprint
   }
 
   /// Bytes of those that are.

@@ -37,6 +37,9 @@ struct HeldOperation {
     case block(UnsafeMutableRawBufferPointer)
   }
 
+  /// Bytes of the operation, without a value that is stored separately.
+  var footprint: Int { MemoryLayout<Self>.stride + bytes.count }
+
   /// Bytes of a value that is beside.
   var valueCount: Int {
     switch value {

@@ -148,7 +148,3 @@ struct WaitingReaders: ~Copyable {
     groups.put(group, partition)
   }
 }
-
-extension HeldOperation {
-  fileprivate var footprint: Int { MemoryLayout<Self>.stride + bytes.count }
-}
