@@ -16,7 +16,7 @@ struct Backlog: ~Copyable {
     /// Reads that `pace` has paused: pages of logs, and pages of changes with a large value.
     case messageReads, changeReads
 
-    /// Whether its requests belong to tasks and readers that are bounded and accounted for already.
+    /// Whether it serves many clients. Their tasks and readers are bounded and accounted for already.
     fileprivate var isShared: Bool {
       switch self {
       case .client, .relayed: false
@@ -67,7 +67,10 @@ struct Backlog: ~Copyable {
     isFull = bytes > Self.allowance && !connections.isBelow(percent: 125)
   }
 
-  fileprivate func refuses(_ source: Source) -> Bool { isFull && !source.isShared && queues[source] != nil }
+  /// A binary client can pipeline any number of reads, so its requests are refused in a shared queue too.
+  fileprivate func refuses(_ source: Source, isFromBinaryClient: Bool) -> Bool {
+    isFull && (!source.isShared || isFromBinaryClient) && queues[source] != nil
+  }
 
   /// Charges a source for work that its result causes on another core, whose turns this one does not see.
   mutating func pace(_ source: Source, nanoseconds: Int, now: UInt64) {
@@ -168,8 +171,9 @@ extension OperationState {
         target, .owner, operation.pointee.kind, operation.pointee.key.partition, deadline: now + UInt64(delay),
         now: now, result: OperationResult(problem))
     }
+    let isFromBinaryClient: Bool = if case .frame = target.reply { !operation.pointee.isRelayed } else { false }
     // A staged value is in the store already.
-    if queue.backlog.refuses(source), operation.pointee.staged == nil {
+    if queue.backlog.refuses(source, isFromBinaryClient: isFromBinaryClient), operation.pointee.staged == nil {
       _ = fail(with: .backlogFull, after: 0)
       return
     }
@@ -214,7 +218,7 @@ extension Shard {
 
 extension Problem {
   fileprivate static var backlogFull: Problem {
-    Problem(.unavailable, "Not applied: too many pipelined requests are waiting behind edits. Try again shortly.")
+    Problem(.unavailable, "Not applied: too many pipelined requests are waiting. Try again shortly.")
   }
   fileprivate static var queuedTooLong: Problem {
     Problem(.unavailable, "Not applied: the timeout passed while earlier requests were being executed. Try again.")
