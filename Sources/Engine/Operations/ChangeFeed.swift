@@ -35,11 +35,11 @@ struct ChangeFeed {
   private var lengths: [UInt64: [(length: Int, readers: Int)]] = [:]
   private var readerCount: Int = 0
   private var readerBytes: Int = 0
-  /// When `forget` next sweeps (monotonic nanoseconds).
+  /// When `sweep` is next due (monotonic nanoseconds).
   private var nextSweep: UInt64 = 0
-  /// How many maps and readers their last sweeps have left.
+  /// How many maps the last sweep has left, and how many readers have timed out since the last one.
   private var keptMaps: Int = 0
-  private var keptReaders: Int = 0
+  private var expiredReaders: Int = 0
 
   /// Changes that are remembered.
   static var capacity: Int { 1 << 15 }
@@ -49,6 +49,8 @@ struct ChangeFeed {
 
   /// Whether anybody watches.
   var isUsed: Bool { id != 0 }
+  /// Whether no map is followed, and so no reader waits.
+  var isEmpty: Bool { maps.isEmpty }
   /// Bytes of the waiting readers and the followed maps.
   var footprint: Int { readerBytes + maps.count * MemoryLayout<(UInt64, UInt64, UInt64)>.stride }
   /// All that wait.
@@ -79,12 +81,11 @@ struct ChangeFeed {
 
   /// Follows a map until a reader's wait ends (monotonic nanoseconds), and for a grace period after that.
   ///
-  /// Sweeps the maps and the readers whenever they have doubled, so they stay proportional to those in use.
-  mutating func follow(_ map: UInt64, until end: UInt64, now: UInt64, _ postponed: borrowing PostponedOperations) {
+  /// Sweeps the maps whenever they have doubled, so they stay proportional to those in use.
+  mutating func follow(_ map: UInt64, until end: UInt64, now: UInt64) {
     let (since, until): (UInt64, UInt64) = maps[map] ?? (next, 0)
     maps[map] = (since, max(end, until))
     if maps.count >= max(64, 2 * keptMaps) { sweepMaps(now: now) }
-    if readerCount >= max(64, 2 * keptReaders) { sweepReaders(postponed) }
   }
 
   /// Whether changes of a map are noted.
@@ -135,26 +136,32 @@ struct ChangeFeed {
     return readers
   }
 
-  /// Ends it where nobody has asked for long; gives back what is left of readers.
-  mutating func forget(now: UInt64, _ postponed: borrowing PostponedOperations) -> [HeldOperation] {
-    guard now >= nextSweep else { return [] }
-    sweepMaps(now: now)
+  /// Records that a reader has timed out. Such readers are freed once they are half of all.
+  mutating func noteExpiry(_ postponed: borrowing PostponedOperations) {
+    expiredReaders += 1
+    if 2 * expiredReaders >= readerCount { sweepReaders(postponed) }
+  }
+
+  /// Frees the remaining timed-out readers and the unused maps, if that is due.
+  mutating func sweep(now: UInt64, _ postponed: borrowing PostponedOperations) {
+    guard now >= nextSweep else { return }
     sweepReaders(postponed)
+    sweepMaps(now: now)
     // The interval grows with the entries, so that an idle node pays little for them.
-    nextSweep = now + min(UInt64((keptMaps + keptReaders) / 16) * ChangeFeed.interval, ChangeFeed.gracePeriod)
-    guard maps.isEmpty else { return [] }
-    defer { self = ChangeFeed() }
-    return all
+    nextSweep = now + min(UInt64((keptMaps + readerCount) / 16) * ChangeFeed.interval, ChangeFeed.gracePeriod)
   }
 
   /// Drops the maps that nobody has asked for recently.
+  ///
+  /// A map with a waiting reader stays even if a pause has used up its grace period, because that reader's position
+  /// advances when it times out.
   private mutating func sweepMaps(now: UInt64) {
+    dropUnusedLengths()
     let followed: Int = maps.count
-    maps = maps.filter { now < $0.value.until + ChangeFeed.gracePeriod }
+    maps = maps.filter { now < $0.value.until + ChangeFeed.gracePeriod || lengths[$0.key] != nil }
     keptMaps = maps.count
     // Consuming a sequence number invalidates the positions of a dropped map, even if it is followed again.
     if keptMaps < followed { note(Change(map: 0, record: RecordBookmark())) }
-    dropUnusedLengths()
   }
 
   /// Frees the readers that have timed out.
@@ -172,7 +179,7 @@ struct ChangeFeed {
       count(group.map, group.prefixLength, kept.readers.count - group.readers.count)
       if !kept.readers.isEmpty { waiting[number] = kept }
     }
-    keptReaders = readerCount
+    expiredReaders = 0
     dropUnusedLengths()
   }
 

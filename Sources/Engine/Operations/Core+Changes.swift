@@ -22,7 +22,7 @@ extension Core {
     if !operations.feed.isUsed { beginFeed() }
     advanceFeed()
     let timeout = UInt64(operation.pointee.options.timeout)
-    operations.feed.follow(map, until: monotonic + timeout * 1_000_000, now: monotonic, operations.postponed)
+    operations.feed.follow(map, until: monotonic + timeout * 1_000_000, now: monotonic)
     var page: ChangePage
     var records = RecordList(capacity: 8)
     let isFollowing = operations.feed.remembers(map, in: request.feed, from: request.next)
@@ -57,6 +57,9 @@ extension Core {
     guard isFollowing, page.isWhole, page.count == 0, page.places.isEmpty, timeout > 0, !isShuttingDown,
       operations.postponed.count < limits.waitingAnswers
     else { return result(page, records) }
+    guard operations.feed.footprint / Limits.largeValue <= shard.longPollLimit else {
+      return OperationResult(.overloaded)
+    }
     page.hasStubs = request.hasStubs  // the page becomes the request that is tried again
     return wait(operation, page, map, timeout, target)
   }
@@ -175,9 +178,9 @@ extension Core {
     advanceFeed()
     guard monotonic >= operations.nextForget else { return }
     operations.nextForget = monotonic + ChangeFeed.interval
-    if shard.isReplicated || !operations.readers.isWaiting {
-      for reader in operations.feed.forget(now: monotonic, operations.postponed) { operations.readers.wake(reader) }
-    }
+    operations.feed.sweep(now: monotonic, operations.postponed)
+    // Without replication, the feed also wakes long polls on keys and logs.
+    if operations.feed.isEmpty, shard.isReplicated || !operations.readers.isWaiting { operations.feed = ChangeFeed() }
     shard.store.isWatched = operations.feed.isUsed
     shard.keepRemovals()
   }

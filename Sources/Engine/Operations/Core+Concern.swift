@@ -216,9 +216,10 @@ extension Core {
         continue
       }
       if answer.reason == .message { operations.readers.noteExpiry(in: answer.partition, operations.postponed) }
-      // A reader that was woken has changes yet to see.
-      if answer.kind == .readChanges, answer.reason == .message, !operations.readers.hasWoken {
-        renewChanges(answer.result)
+      if answer.kind == .readChanges, answer.reason == .message {
+        // A reader that was woken has changes yet to see.
+        if !operations.readers.hasWoken { renewChanges(answer.result) }
+        operations.feed.noteExpiry(operations.postponed)
       }
       // A node that is cut off cannot see the jobs of others. Told that there are none, its workers would stay.
       if answer.kind == .takeJob, !shard.cluster.hasLease, !isWindingDown, case .http = answer.target.reply {

@@ -26,7 +26,8 @@ package struct Shard: ~Copyable {
   /// The node is stopping: it accepts no connections, and nothing starts to wait.
   var isShuttingDown = false
   var journalState = JournalState()
-  /// Under critical `MemoryPressure`, the pending operations beyond which long polls are refused.
+  /// Under critical `MemoryPressure`, the pending operations beyond which long polls are refused. Polls of the
+  /// `ChangeFeed` are mostly small, so they are refused only beyond the memory of that many large values.
   var longPollLimit: Int = .max
   var pressure: MemoryPressure.Level = .normal
 
