@@ -97,6 +97,24 @@ struct RelayOrderTests {
     cluster.checkAtRest()
   }
 
+  @Test("a read follows a waiting write after the last peer has left", arguments: [1, 2])
+  func lastPeerLeft(cores: Int) {
+    let cluster = TestCluster(2, cores: cores)
+    cluster.settle()
+    let (node, key) = (cluster.nodes[0], cluster.key(of: 1, core: 0))
+    cluster.hold(0, 1)
+    node.connect().send(request("PUT", "/" + key, body: "first"))
+    cluster.settle()
+    for partition in stride(from: 1, to: partitionCount, by: 2) { cluster.own(partition, 0) }
+    cluster.remove(1)
+    cluster.publish(to: [0])
+    let client = node.connect(cores - 1)
+    client.send(request("PUT", "/" + key, body: "second") + request("GET", "/" + key))
+    cluster.advance(node.limits.linkSilence + node.limits.linkGrace + 20)
+    let answers = client.takeAnswers()
+    #expect(answers.map(\.status) == [201, 200] && answers.last?.text == "second")
+  }
+
   @Test("a key stays blocked for as long as its write is relayed")
   func slowPreviousOwner() {
     let (cluster, client, key) = writesAcrossMove(to: 0)

@@ -115,5 +115,7 @@ extension SimulationOptions {
     931726,
     // Nodes resumed from journals beside a minority that had still named a leader in its first beacons.
     936024,
+    // After the last peer had left, a pipelined read overtook a write that waited behind a relayed one.
+    952596,
   ]
 }

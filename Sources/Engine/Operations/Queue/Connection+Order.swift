@@ -13,7 +13,8 @@ extension UnsafeMutablePointer where Pointee == Connection {
 
   @inline(__always)
   func noteWrite(_ operation: UnsafePointer<Operation>, _ shard: borrowing Shard) {
-    guard shard.cluster.routes.hasPeers, !operation.pointee.isRelayed else { return }
+    // A write can still wait after the last peer has left, behind one that was relayed to it.
+    guard shard.cluster.routes.hasPeers || shard.isReplicated, !operation.pointee.isRelayed else { return }
     if pointee.pendingWrites.isExpiryDue { expireWrites() }
     let key: KeyRef = operation.pointee.key
     pointee.pendingWrites.insert(operation.pointee.kind == .batch ? key.atomicMapHash : key.hash)
