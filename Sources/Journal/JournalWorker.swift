@@ -43,7 +43,9 @@ package final class JournalWorker {
   private var status = JournalQueue.Status()
   private var policy: CheckpointPolicy
   private var reserve: SpaceReserve = SpaceReserve()
-  private var isScanned = false
+  private let options: Options
+  /// Nil until the files are scanned.
+  private var inherited: InheritedCopies?
   private var loader: CopyLoader?
   private var pending: Commit?
   private var lastCommit: (start: UInt64, bytes: Int)?
@@ -72,7 +74,7 @@ package final class JournalWorker {
     files = JournalFiles(options, system, names: names)
     (id, self.channel, policy) = (files.list.id, channel, CheckpointPolicy(slack: options.slack))
     generation = max(files.list.rank.generation, files.list.segments.isEmpty ? 0 : 1)
-    wasSealed = files.list.isSealed
+    (wasSealed, self.options) = (files.list.isSealed, options)
   }
 
   /// Does a bounded amount of work. Returns when the next step is due unless the worker is woken earlier.
@@ -81,7 +83,7 @@ package final class JournalWorker {
     if let (start, bytes) = lastCommit.take() {
       status.bytesPerMillisecond = bytes / Int(1 + (now - start) / 1_000_000)
     }
-    let next = isScanned ? work(now) : scan()
+    let next = inherited != nil ? work(now) : scan()
     status.steps += 1
     status.isBusy = next <= now
     (status.held, status.current) = (files.index.held, files.index.current)
@@ -102,7 +104,7 @@ package final class JournalWorker {
 
   private func scan() -> UInt64 {
     guard let contents = files.scan(bytes: 4 << 20) else { return 0 }
-    isScanned = true
+    inherited = InheritedCopies(contents, hasSegments: generation > 0, node: options.node)
     measureSpace()
     channel.update { queue in
       (queue.contents, queue.status.held) = (contents, files.index.held)
@@ -205,6 +207,8 @@ package final class JournalWorker {
     if let topology = commit.manifest?.topology {
       assert(topology.index >= status.manifestIndex, "manifests are saved in order")
       (isClusterClosing, status.manifestIndex) = (topology.isClosing, topology.index)
+      files.list.withholdsSeal =
+        inherited!.areIncomplete(in: topology, journal: files.list.id) && !options.bug.is(.sealsInheritedCopies)
       closedVersion = topology.isClosed ? closedVersion ?? topology.version : nil
       if files.list.rank.generation != topology.generation {
         (files.list.rank, nextReview) = (SnapshotRank(generation: topology.generation, time: files.index.time), 0)

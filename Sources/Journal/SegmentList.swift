@@ -62,6 +62,8 @@ struct SegmentList: Equatable {
   /// A lower bound of `JournalContents.rank`.
   var rank = SnapshotRank.none
   var isSealed = false
+  /// Keeps `isSealed` out of the file; see `InheritedCopies`.
+  var withholdsSeal: Bool = false
   /// The segments below this number may have data that the cluster has lost.
   var keptBelow: UInt32 = 0
   var segments: [JournalSegment] = []
@@ -74,7 +76,7 @@ struct SegmentList: Equatable {
     writer.id(id)
     writer.u32(rank.generation)
     writer.u64(rank.time)
-    writer.u8((isSealed ? 1 : 0) | (keptBelow > 0 ? 2 : 0))
+    writer.u8((isSealed && !withholdsSeal ? 1 : 0) | (keptBelow > 0 ? 2 : 0))
     if keptBelow > 0 { writer.u32(keptBelow) }
     for (index, segment) in (segments + obsolete).enumerated() {
       writer.u32(segment.number)

@@ -34,6 +34,8 @@ package enum StorageBug: CaseIterable, Sendable {
   case skipsStamps
   /// A start uses journals that were not sealed, although there is a final snapshot.
   case trustsUnsealedJournals
+  /// An orderly stop seals a journal that still has the copies of a crashed predecessor.
+  case sealsInheritedCopies
 }
 
 extension StorageBug? {

@@ -74,6 +74,8 @@ package enum Mutation: UInt8, CaseIterable, Sendable {
   case forgetsBranches
   /// A fence waits for a holder that is down, even if that one has promised a log that others have too.
   case waitsForCoveredHolders
+  /// Two crashes of one node count as the failure of two, so a recovery does not wait for a silent holder.
+  case countsRepeatedCrashes
   /// An owner keeps a partition although only other members reach a majority of its copies.
   case keepsCutOffOwners
   /// During a bridged cut, an owner that reaches too few copies gets no others.

@@ -27,7 +27,10 @@ import Testing
   #if DEBUG
     static let catcher = Violation.Invariant.keepsSavedData
 
-    @Test("a bug in saving or in choosing a file is found", arguments: StorageBug.allCases)
+    // `RepeatedRestartTests` plants the remaining one.
+    @Test(
+      "a bug in saving or in choosing a file is found",
+      arguments: StorageBug.allCases.filter { $0 != .sealsInheritedCopies })
     func planted(bug: StorageBug) {
       expectCaught("\(bug)", by: [Self.catcher], seeds: 1..<200) { seed in
         let journalBugs: [StorageBug] = [

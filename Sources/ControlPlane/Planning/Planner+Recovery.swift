@@ -39,19 +39,21 @@ extension ControlPlane {
       ? nil : .resolve(round: recovery.round, RecoveryPlan(tallies, of: topology, now: time).resolution)
   }
 
-  /// One crash must lose no confirmed write. So until a second one is proven, a journal cannot stand in for a silent
-  /// member, which may be running with writes that were not synced.
+  /// The failure of one node must lose no confirmed write. So until a second node has crashed, a journal cannot stand in
+  /// for a silent member, which may be running with writes that were not synced. Members with one journal are one node.
   private func awaitedMembers(_ holders: [RecoveryTally.Holder], _ topology: Topology, _ view: View) -> [MemberSlot] {
-    var (silent, crashes): ([MemberSlot], Int) = ([], 0)
+    var (silent, crashed): ([MemberSlot], Set<NodeID>) = ([], [])
     for slot in holders.indices.map(MemberSlot.init) where topology.holdsPartitions(slot) {
       switch holders[Int(slot)] {
       case .running: break
       case .offered(let offer) where [.sealed, .closed].contains(offer.condition): break
       case .absent where !view.isDead[Int(slot)]: silent.append(slot)
-      case .offered, .absent, .lost: crashes += 1
+      case .offered, .absent, .lost:
+        guard let member: Member = topology.members[Int(slot)] else { continue }
+        crashed.insert(member.journal == .none || settings.has(.countsRepeatedCrashes) ? member.id : member.journal)
       }
     }
-    return crashes > 1 ? [] : silent
+    return crashed.count > 1 ? [] : silent
   }
 
   private func holder(_ member: Member, isGone: Bool, _ offers: [Recovery.Offer], _ topology: Topology)

@@ -117,5 +117,7 @@ extension SimulationOptions {
     936024,
     // After the last peer had left, a pipelined read overtook a write that waited behind a relayed one.
     952596,
+    // An evicted process sealed the journal of its crashed predecessor, which then stood in for a paused node.
+    955110,
   ]
 }
