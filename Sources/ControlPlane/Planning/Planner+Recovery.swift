@@ -39,8 +39,8 @@ extension ControlPlane {
       ? nil : .resolve(round: recovery.round, RecoveryPlan(tallies, of: topology, now: time).resolution)
   }
 
-  /// The failure of one node must lose no confirmed write. So until a second node has crashed, a journal cannot stand in
-  /// for a silent member, which may be running with writes that were not synced. Members with one journal are one node.
+  /// One failed node must lose no confirmed write. So until a second node has crashed, a journal cannot stand in for a
+  /// silent member, which may be running with writes that were not synced. Members with one journal are one node.
   private func awaitedMembers(_ holders: [RecoveryTally.Holder], _ topology: Topology, _ view: View) -> [MemberSlot] {
     var (silent, crashed): ([MemberSlot], Set<NodeID>) = ([], [])
     for slot in holders.indices.map(MemberSlot.init) where topology.holdsPartitions(slot) {
