@@ -94,6 +94,8 @@ package struct SimulationOptions: Sendable {
   package var pausesMajority: Bool = false
   /// Whether it is `World.runWrongClock`.
   package var hasWrongClock: Bool = false
+  /// Whether it is `World.runSingleFailure`.
+  package var failsOneNode: Bool = false
   /// Their nodes have journals. Without them they save snapshots only, as with members of 0.3.0.
   package var hasJournals = false
   /// The sizes at which stores split their tables, indexes and segments.

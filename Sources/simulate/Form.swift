@@ -15,7 +15,7 @@ struct Form: Sendable {
     "--control": { .swarm($0) }, "--dense": { .wholeSwarm($0) }, "--harsh": { .harsh($0) },
     "--zone-outages": { .zoneOutages($0) }, "--joins": { .joins($0) }, "--restarts": { .restarts($0) },
     "--power": { .powerFailures($0) }, "--split": { .mistakenRecovery($0) }, "--pause": { .missedPause($0) },
-    "--clock": { .wrongClock($0) },
+    "--clock": { .wrongClock($0) }, "--one-crash": { .singleFailure($0) },
   ]
 
   /// The modes of `--all-modes`. Consecutive seeds take turns.

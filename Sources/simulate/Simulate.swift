@@ -36,6 +36,7 @@ import Topology
       --split          kvd recover on a minority that is only cut off
       --pause          a minority misses a pause of the others
       --clock          one machine boots with a wrong clock after a power failure
+      --one-crash      one node crashes while another is paused, and nodes restart
       --shards MODE    a focused mode with cores that have no partitions
       --all-modes      each seed in another focused mode
     """

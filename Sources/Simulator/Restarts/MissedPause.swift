@@ -105,7 +105,7 @@ extension World {
   }
 
   /// Repeats an attempt until it has succeeded once.
-  private mutating func require(_ failure: String, until attempt: (inout World) -> Bool) {
+  mutating func require(_ failure: String, until attempt: (inout World) -> Bool) {
     var hasSucceeded: Bool = false
     _ = wait(seconds: 60) { world in
       hasSucceeded = hasSucceeded || attempt(&world)

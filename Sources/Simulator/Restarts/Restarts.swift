@@ -61,6 +61,7 @@ extension World {
     guard !options.splitsCluster else { return runMistakenRecovery() }
     guard !options.pausesMajority else { return runMissedPause() }
     guard !options.hasWrongClock else { return runWrongClock() }
+    guard !options.failsOneNode else { return runSingleFailure() }
     guard options.node.snapshotInterval != nil else { return runPowerFailures() }
     if options.hasJournals {
       runRollback()
