@@ -63,7 +63,9 @@ struct ClusterStop: Sendable {
     if member.hasAskedToLeave || member.state == .down && control.settings.has(.abandonsRunningMembers) { return false }
     // A leader will record it if the member stops or fails.
     if member.state != .down, control.leader != nil { return true }
-    if control.stopping.contains(member.id) { return false }
+    if control.stopping.contains(member.id) || member.state == .down && control.successors.prove(member.id) {
+      return false
+    }
     let settings: ClusterSettings = control.settings
     guard let since: UInt64 = unreachableSince[member.id], !settings.has(.waitsForDownMembers) else { return true }
     guard member.state == .down else {

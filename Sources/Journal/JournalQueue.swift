@@ -91,6 +91,8 @@ package struct JournalQueue: Sendable {
     /// Whether the checkpoint must get its share of the disk even if changes fall behind.
     package internal(set) var isCheckpointUrgent: Bool = false
     package internal(set) var isSealed = false
+    /// Whether the files may still have the seal of an earlier process. It is removed once there is a `barrier`.
+    var hasInheritedSeal: Bool = false
     package internal(set) var isClosed = false
     package internal(set) var isCheckpointing = false
     /// See `CopyIndex`.
@@ -247,10 +249,15 @@ package struct JournalQueue: Sendable {
   }
 
   /// Sets the `barrier`.
-  package mutating func setBarrier(_ version: UInt64) { (barrier, shardsToWake) = (version, Array(lanes.indices)) }
+  package mutating func setBarrier(_ version: UInt64) {
+    (barrier, shardsToWake) = (version, Array(lanes.indices))
+    wakeWorker()
+  }
 
-  /// Whether the disk has everything that the shards had at the version `barrier`.
-  package var isBarrierSynced: Bool { lanes.allSatisfy { $0.synced >= $0.barrierBatch ?? .max } }
+  /// Whether the disk has everything that the shards had at the version `barrier`, and no seal from before.
+  package var isBarrierSynced: Bool {
+    !status.hasInheritedSeal && lanes.allSatisfy { $0.synced >= $0.barrierBatch ?? .max }
+  }
 
   /// About how much memory the entries and the spare buffers take.
   package var bufferBytes: Int { (spareBuffers + lanes.flatMap(\.inbox)).reduce(unsyncedBytes) { $0 + $1.capacity } }

@@ -74,7 +74,7 @@ package final class JournalWorker {
     files = JournalFiles(options, system, names: names)
     (id, self.channel, policy) = (files.list.id, channel, CheckpointPolicy(slack: options.slack))
     generation = max(files.list.rank.generation, files.list.segments.isEmpty ? 0 : 1)
-    (wasSealed, self.options) = (files.list.isSealed, options)
+    (wasSealed, self.options, status.hasInheritedSeal) = (files.list.isSealed, options, files.list.isSealed)
   }
 
   /// Does a bounded amount of work. Returns when the next step is due unless the worker is woken earlier.
@@ -127,10 +127,10 @@ package final class JournalWorker {
 
   private func write(_ now: UInt64) -> UInt64 {
     var commands: [JournalQueue.Command] = []
-    var (due, isQuiescent) = (UInt64.max, false)
+    var (due, isQuiescent, hasBarrier) = (UInt64.max, false, false)
     channel.update { queue in
       queue.status.isBusy = true
-      commands = exchange(&queue.commands, with: [])
+      (commands, hasBarrier) = (exchange(&queue.commands, with: []), queue.barrier != nil)
       due = queue.isUrgent ? 0 : queue.queuedSince.map { $0 + Self.syncDelay } ?? .max
       isQuiescent = queue.lanes.allSatisfy { $0.isQuiescent && $0.roundVersion >= closedVersion ?? 0 }
       if status.hasManifest { files.keys = queue.lanes.reduce(0) { $0 + $1.keys } }
@@ -142,6 +142,11 @@ package final class JournalWorker {
       if let promise, promise != status.promise {
         try files.store(promise)
         status.promise = promise
+      }
+      if status.hasInheritedSeal, hasBarrier {
+        files.list.isSealed = false
+        try files.storeList()
+        status.hasInheritedSeal = false
       }
       if status.hasManifest, now >= nextFileCheck { try checkFiles(now) }
       if pending != nil {

@@ -9,7 +9,8 @@ package struct MemberStorage: Equatable, Sendable {
   /// Identifies the directory across restarts of its node; 0 if the member has none.
   package var directory: UInt64
   package var finalSnapshot: FinalSnapshot
-  /// Whether its journal has caught up with its data once. Only from `Feature.journals` on.
+  /// Whether its journal has caught up with its data once, and no longer has the seal of an earlier process. Only from
+  /// `Feature.journals` on.
   package var isJournaled: Bool
   /// Whether its journal was sealed when the process started. Only from `Feature.journals` on.
   package var wasSealed: Bool

@@ -27,7 +27,7 @@ import Testing
   #if DEBUG
     static let catcher = Violation.Invariant.keepsSavedData
 
-    // `RepeatedRestartTests` plants the remaining one.
+    // `SingleFailureTests` plants the remaining one.
     @Test(
       "a bug in saving or in choosing a file is found",
       arguments: StorageBug.allCases.filter { $0 != .sealsInheritedCopies })

@@ -27,33 +27,14 @@ extension ControlPlane {
     }
     let isRestarting = holders.indices.contains { holders[$0] == .absent && view.isDead[$0] }
     guard !isRestarting || now >= planner.recoverySince!.time + Self.restartGrace else { return nil }
-    let awaited: [MemberSlot] = awaitedMembers(holders, topology, view)
+    let awaited: AwaitedMembers = AwaitedMembers(
+      holders, in: topology, isDead: { view.isDead[$0] }, countsRepeatedCrashes: settings.has(.countsRepeatedCrashes))
     let tallies: [RecoveryTally] = recovery.partitions.elements.filter { partition in
       topology.partitions[partition].owner.map { view.isDown[Int($0)] && view.mayHoldLease[Int($0)] } != true
-    }.map { RecoveryTally($0, in: topology, holders) }.filter { tally in
-      tally.isSettled
-        && (tally.hasConfirmedWrites || !awaited.contains(where: topology.partitions[tally.partition].isHeld(by:)))
-    }
+    }.map { RecoveryTally($0, in: topology, holders) }.filter { $0.isSettled && !awaited.delays($0) }
     let time: SnapshotRank = SnapshotRank(generation: topology.generation, time: clock.time(now))
     return tallies.isEmpty
       ? nil : .resolve(round: recovery.round, RecoveryPlan(tallies, of: topology, now: time).resolution)
-  }
-
-  /// One failed node must lose no confirmed write. So until a second node has crashed, a journal cannot stand in for a
-  /// silent member, which may be running with writes that were not synced. Members with one journal are one node.
-  private func awaitedMembers(_ holders: [RecoveryTally.Holder], _ topology: Topology, _ view: View) -> [MemberSlot] {
-    var (silent, crashed): ([MemberSlot], Set<NodeID>) = ([], [])
-    for slot in holders.indices.map(MemberSlot.init) where topology.holdsPartitions(slot) {
-      switch holders[Int(slot)] {
-      case .running: break
-      case .offered(let offer) where [.sealed, .closed].contains(offer.condition): break
-      case .absent where !view.isDead[Int(slot)]: silent.append(slot)
-      case .offered, .absent, .lost:
-        guard let member: Member = topology.members[Int(slot)] else { continue }
-        crashed.insert(member.journal == .none || settings.has(.countsRepeatedCrashes) ? member.id : member.journal)
-      }
-    }
-    return crashed.count > 1 ? [] : silent
   }
 
   private func holder(_ member: Member, isGone: Bool, _ offers: [Recovery.Offer], _ topology: Topology)

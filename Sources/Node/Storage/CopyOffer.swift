@@ -29,7 +29,7 @@ struct CopyOffer {
     let maps = Array((previous?.maps ?? []).lazy.filter(topology.wouldMerge).prefix(4))
     guard maps.isEmpty else { return .mergeMaps(maps) }
     let isDamaged = contents.damagedFile != nil
-    let isSealed = contents.isSealed && previous != nil
+    let isSealed = contents.isSealed && journal.hasInherited
     var offer = Recovery.Offer(
       context.node, ranOutOfMemory ? .outOfMemory : isDamaged ? .damaged : isSealed ? .sealed : .crashed)
     if offer.condition == .sealed, previous?.isClosed == true, topology.permits(.diskSets) { offer.condition = .closed }

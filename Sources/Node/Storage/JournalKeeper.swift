@@ -189,14 +189,10 @@ extension Topology {
       && history.continues(attempt.recovery.source?.rank.generation)
   }
 
-  /// Whether a node's directory is a copy of a running member's, and so may be a backup. An owner that has added the
-  /// node to a synced set cannot be its dead predecessor.
+  /// Whether a node's directory is a copy of a running member's, and so may be a backup.
   fileprivate func runsOnCopy(_ node: NodeID) -> Bool {
-    guard let own: MemberSlot = slot(of: node), let journal: NodeID = member(node)?.journal else { return false }
-    return members.indices.map(MemberSlot.init).contains { other in
-      other != own && members[Int(other)]?.journal == journal
-        && partitions.contains { $0.owner == other && $0.synced.contains(own) }
-    }
+    guard let journal: NodeID = member(node)?.journal else { return false }
+    return members.contains { $0?.journal == journal && replicates($0!.id, to: node) }
   }
 
   /// Whether a recovery that a journal has missed returned to a point before its last change. There is no margin: even
@@ -262,9 +258,8 @@ extension OpenedDisk {
     facts.isUnservedBranch = topology.awaitsAllJournals
     if !facts.roster.isEmpty {
       (offer.unverifiedTime, facts.keys, facts.isUnwritten) = (rank.time, contents.keys, topology.hasOnlyRestoredData)
-      facts.serving = members.filter {
-        !topology.isClosing && $0.state != .down && topology.holdsPartitions(topology.slot(of: $0.id)!)
-      }.map(Inventory.Keeper.init)
+      facts.serving = members.filter { topology.holdsOpenPartitions(topology.slot(of: $0.id)!) }
+        .map(Inventory.Keeper.init)
     }
     offer.journal = facts
     return offer

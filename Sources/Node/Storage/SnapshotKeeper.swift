@@ -115,12 +115,16 @@ struct SnapshotKeeper {
     return false
   }
 
-  /// Whether a link that the final snapshot needs is still broken after a failover would have ended.
+  /// Whether the final snapshot still lacks a link or a copy after a failover would have ended.
   private func isFinalSnapshotStuck(_ topology: Topology, _ context: StorageContext) -> Bool {
     guard case .save(_, _, true) = context.disk.job, finalSnapshot == .none,
       context.now >= startedAt + Self.failoverTime
     else { return false }
+    let isUp: [Bool] = topology.members.map { $0?.state ?? .down != .down }
     return context.view.faults.links.contains { $0.isFailed && topology.member($0.node)?.state != .down }
+      || topology.partitions.contains { entry in
+        !entry.isActive || entry.synced.count { isUp[Int($0)] } <= Int(entry.replicationFactor) / 2
+      }
   }
 
   private mutating func isSnapshotDue(_ topology: Topology, turn: Int, _ context: StorageContext) -> Bool {
@@ -196,14 +200,15 @@ struct SnapshotKeeper {
   }
 
   /// Gives the directory a new id if it is a copy of another member's. Otherwise one could stand in for the other at
-  /// the next start, although it lacks that one's snapshots.
+  /// the next start or in a recovery, although it lacks that one's data.
   private mutating func separateFromClone(_ topology: Topology, _ context: inout StorageContext) {
     let twin = topology.members.lazy.compactMap { $0 }.first { [directory, context] member in
       member.storage.directory == directory && member.id < context.node && member.state == .active
         && context.view.health.contains { $0.id == member.id && $0.state == .healthy }
     }
     clonedSince = twin == nil ? nil : clonedSince ?? context.now
-    guard let twin, context.now >= clonedSince! + Self.cloneDelay else { return }
+    guard let twin, context.now >= clonedSince! + Self.cloneDelay || topology.replicates(twin.id, to: context.node)
+    else { return }
     // Node ids are random, and their first half is never 0.
     (directory, clonedSince) = (context.node.high, nil)
     context.output.log(
@@ -270,4 +275,12 @@ struct SnapshotKeeper {
 extension Topology {
   /// How often partitions have restarted empty.
   var lossCount: Int { partitions.reduce(0) { $0 + Int($1.losses) } }
+
+  /// Whether an owner has added a node to a synced set, which proves that it is not that node's dead predecessor.
+  func replicates(_ owner: NodeID, to node: NodeID) -> Bool {
+    guard owner != node, let from: MemberSlot = slot(of: owner), let to: MemberSlot = slot(of: node) else {
+      return false
+    }
+    return partitions.contains { $0.owner == from && $0.synced.contains(to) }
+  }
 }

@@ -102,6 +102,11 @@ extension Topology {
   /// Whether the cluster has stopped, and each synced copy is complete by itself.
   package var isClosed: Bool { disks.closed == .all }
 
+  /// Whether a member may have writes that no other member has, even if it is down or leaving.
+  package func holdsOpenPartitions(_ slot: MemberSlot) -> Bool {
+    partitions.indices.contains { !disks.closed.contains($0) && partitions[$0].isHeld(by: slot) }
+  }
+
   /// Whether a journal that was sealed with this manifest has all data of the cluster.
   package func isClosed(in journal: NodeID?) -> Bool {
     guard isClosed, let slot: Int = members.firstIndex(where: { $0?.journal == journal && $0?.state == .leaving })

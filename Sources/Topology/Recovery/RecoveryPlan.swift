@@ -41,12 +41,14 @@ package struct RecoveryPlan {
     if hasQuorum, topology.permits(.diskSets) { roster = previous.disks.roster }
     hasEverybody = unproven.isEmpty && absent.isEmpty && hasQuorum
     if hasQuorum, let step: Recovery.Step = Self.keepAbsent(previous, topology, holders) { preparation.append(step) }
-    if let step: Recovery.Step = Self.supersede(previous, topology, holders) { preparation.append(step) }
+    if let step: Recovery.Step = Self.supersede(previous, topology) { preparation.append(step) }
     if !roster.isEmpty, previous.disks.isComplete { preparation += withdrawals(of: offers, previous, topology) }
     let mayResume: Bool = hasQuorum || mayBranch
     // The missing directories may have continued any partition.
     if !mayResume { (resolution.interrupted, resolution.uncertain) = (.all, .all) }
-    guard unsaved > 0 || !mayResume || !tallies.allSatisfy(\.isSettled) else { return }
+    let awaited: AwaitedMembers = AwaitedMembers(holders, in: previous)
+    let isDelayed: Bool = tallies.contains { !$0.isSettled || $0.hasDiskSet && !mayBranch && awaited.delays($0) }
+    guard unsaved > 0 || !mayResume || isDelayed else { return }
     func nodes(_ condition: Recovery.Offer.Condition) -> String? {
       Self.names(offers.filter { $0.condition == condition }.compactMap { topology.member($0.node)?.label })
     }
@@ -116,13 +118,10 @@ package struct RecoveryPlan {
     return .keepAbsent(absent)
   }
 
-  /// A former member whose journal was not offered may still be running, in a cluster that is over.
-  private static func supersede(_ previous: Topology, _ topology: Topology, _ holders: [RecoveryTally.Holder])
-    -> Recovery.Step?
-  {
-    let mayBeRunning: Bool = zip(previous.members, holders).contains { $0 != nil && ($1 == .absent || $1 == .lost) }
-    var all: [Recovery.Predecessor] = previous.recovery.superseded
-    if mayBeRunning { all.append(Recovery.Predecessor(previous.cluster, generation: previous.generation)) }
+  /// A member of the previous cluster may still be running, even one that was removed before the manifest was written.
+  private static func supersede(_ previous: Topology, _ topology: Topology) -> Recovery.Step? {
+    let all: [Recovery.Predecessor] =
+      previous.recovery.superseded + [Recovery.Predecessor(previous.cluster, generation: previous.generation)]
     let latest: [Recovery.Predecessor] = all.suffix(Recovery.maximumSuperseded)
     return latest == topology.recovery.superseded ? nil : .supersede(latest)
   }

@@ -109,7 +109,11 @@ package struct RecoveryTally {
 extension Topology {
   /// The offer of the member that has the journal of a former one, unless its disk does not respond.
   package func offer(for former: Member, among offers: [Recovery.Offer]) -> Recovery.Offer? {
-    offers.filter { $0.condition != .unresponsive && member($0.node)?.journal == former.journal }
+    var offer: Recovery.Offer? =
+      offers.filter { $0.condition != .unresponsive && member($0.node)?.journal == former.journal }
       .max { $0.rank < $1.rank }
+    // A member that never wrote to its journal has left the seal of an earlier process in place.
+    if !former.storage.isJournaled, [.sealed, .closed].contains(offer?.condition) { offer?.condition = .crashed }
+    return offer
   }
 }

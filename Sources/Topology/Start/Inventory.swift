@@ -23,7 +23,7 @@ package struct Inventory: Equatable, Sendable {
     package var roster: Roster = Roster()
     /// The newest manifest that is known to be durable.
     package var durable: SnapshotRank = .none
-    /// The members that were serving, and may have writes that are in no journal.
+    /// The members that held partitions, and may have writes that are in no journal.
     package var serving: [Keeper] = []
     /// Whether survivors had begun its run, but had yet to serve any partition.
     package var isUnservedBranch: Bool = false
