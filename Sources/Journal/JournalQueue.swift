@@ -91,10 +91,10 @@ package struct JournalQueue: Sendable {
     /// Whether the checkpoint must get its share of the disk even if changes fall behind.
     package internal(set) var isCheckpointUrgent: Bool = false
     package internal(set) var isSealed = false
-    /// Whether the files may still have the seal of an earlier process. It is removed once there is a `barrier`.
-    var hasInheritedSeal: Bool = false
     package internal(set) var isClosed = false
     package internal(set) var isCheckpointing = false
+    /// Whether the files may still have the seal of an earlier process. It is removed once there is a `barrier`.
+    var hasInheritedSeal: Bool = false
     /// See `CopyIndex`.
     package internal(set) var held = PartitionSet()
     package internal(set) var current = PartitionSet()

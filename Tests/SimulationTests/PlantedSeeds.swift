@@ -14,10 +14,11 @@
     "choosesEarly": 25,
     "commitsEarly": 4,
     "comparesOffsets": 168,
+    "countsRepeatedCrashes": 3,
     "countsStalls": 11,
     "expiresEarly": 1,
     "fencesEarly": 14,
-    "forgetsAbsentMembers": 20,
+    "forgetsAbsentMembers": 4,
     "forgetsBranches": 6,
     "forgetsNewFactor": 3,
     "forgetsNothing": 1,
@@ -66,6 +67,7 @@
     "returnsAtOnce, flapping node": 6,
     "reusesEpochs": 1,
     "rotatesAfterLoss": 26,
+    "sealsInheritedCopies": 1,
     "sendsTwice": 1,
     "sendsValuesWhole, slow links": 2,
     "showsUncommitted": 1,
@@ -76,7 +78,7 @@
     "skipsProbation, flapping node": 1,
     "skipsStamps": 80,
     "skipsSync": 1,
-    "skipsSyncWhileLeaving": 55,
+    "skipsSyncWhileLeaving": 6,
     "splitsBatches": 26,
     "syncsOneCopy": 4,
     "takesOldEpochs": 1,
@@ -90,7 +92,7 @@
     "waitsForDownMembers, stop of all nodes": 3,
     "waitsForFullDisk": 7,
     "waitsForHungDisk": 23,
-    "waitsForPredecessor": 31,
+    "waitsForPredecessor": 8,
   ]
 
   /// Expects one of these invariants to catch a planted bug: with its remembered seed, or else with one of `seeds`.

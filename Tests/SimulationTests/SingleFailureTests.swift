@@ -13,7 +13,8 @@ import Testing
     #expect(report.violation == nil && report.convergence != nil)
   }
 
-  @Test("a stop of all nodes does not wait for a process that has been replaced", arguments: [(3, 3), (5, 2)])
+  @Test(
+    "a stop of all nodes does not wait for a crashed process whose successor is active", arguments: [(3, 3), (5, 2)])
   func stopAfterCrash(size: Int, copies: UInt8) {
     var options = SimulationOptions.singleFailure(1)
     (options.hosts, options.settings, options.node.snapshotInterval) = (size + 1, .init(), 60_000)
@@ -27,9 +28,13 @@ import Testing
     let victim = (world.leader! + 1) % size
     world.crash(victim)
     world.start(victim)
-    world.advance(700)
+    let isReplaced = world.wait(seconds: 5) { world in
+      let states = world.hosts[world.leader!].control!.topology!.members.compactMap { $0?.state }
+      return states.contains(.down) && states.count { $0 == .active } == size
+    }
+    #expect(isReplaced)
     for host in world.members { world.signal(host) }
-    #expect(world.wait(seconds: 10) { $0.hosts.allSatisfy { !$0.isUp } })
+    #expect(world.wait(seconds: 15) { $0.hosts.allSatisfy { !$0.isUp } })
   }
 
   #if DEBUG
