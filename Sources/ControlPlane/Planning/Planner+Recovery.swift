@@ -28,7 +28,8 @@ extension ControlPlane {
     let isRestarting = holders.indices.contains { holders[$0] == .absent && view.isDead[$0] }
     guard !isRestarting || now >= planner.recoverySince!.time + Self.restartGrace else { return nil }
     let awaited: AwaitedMembers = AwaitedMembers(
-      holders, in: topology, isDead: { view.isDead[$0] }, countsRepeatedCrashes: settings.has(.countsRepeatedCrashes))
+      holders, in: topology, isDead: { view.isDead[$0] }, countsLeavers: false,
+      countsRepeatedCrashes: settings.has(.countsRepeatedCrashes))
     let tallies: [RecoveryTally] = recovery.partitions.elements.filter { partition in
       topology.partitions[partition].owner.map { view.isDown[Int($0)] && view.mayHoldLease[Int($0)] } != true
     }.map { RecoveryTally($0, in: topology, holders) }.filter { $0.isSettled && !awaited.delays($0) }

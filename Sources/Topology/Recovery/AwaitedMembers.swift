@@ -11,10 +11,12 @@ package struct AwaitedMembers {
   /// - Parameters:
   ///   - holders: by slot.
   ///   - isDead: whether the process of an absent member is known to have ended.
+  ///   - countsLeavers: whether a member that asked to leave has crashed if its journal is not sealed. In a running
+  ///     cluster it may have exited before the first manifest was written, with nothing to seal.
   ///   - countsRepeatedCrashes: a planted bug.
   package init(
     _ holders: [RecoveryTally.Holder], in topology: Topology, isDead: (Int) -> Bool = { _ in false },
-    countsRepeatedCrashes: Bool = false
+    countsLeavers: Bool = true, countsRepeatedCrashes: Bool = false
   ) {
     var (silent, crashed): ([MemberSlot], Set<NodeID>) = ([], [])
     for slot in holders.indices where topology.holdsPartitions(MemberSlot(slot)) {
@@ -23,7 +25,7 @@ package struct AwaitedMembers {
       case .offered(let offer) where [.sealed, .closed].contains(offer.condition): break
       case .absent where !isDead(slot): silent.append(MemberSlot(slot))
       case .offered, .absent, .lost:
-        guard let member: Member = topology.members[slot] else { continue }
+        guard let member: Member = topology.members[slot], countsLeavers || !member.hasAskedToLeave else { continue }
         crashed.insert(member.journal == .none || countsRepeatedCrashes ? member.id : member.journal)
       }
     }
