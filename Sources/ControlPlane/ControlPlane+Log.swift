@@ -90,7 +90,7 @@ extension ControlPlane {
     defer { markUnreachable(members) }
     timers.update(members)
     for member in members where member.state == .down && member.id != id && health(of: member.id) != .healthy {
-      let hasSuccessor: Bool = members.contains { $0.state == .active && $0.peer == member.peer }
+      let hasSuccessor: Bool = members.contains { [.active, .leaving].contains($0.state) && $0.peer == member.peer }
       if hasSuccessor, member.peer != .none { successors.confirm(member.id) }
     }
     stopping = Set(members.filter { $0.hasAskedToLeave || stopping.contains($0.id) }.map(\.id))
