@@ -35,9 +35,13 @@ extension ControlPlane {
     guard parts.hasTopology, !parts.topology.recovery.isColdStart,
       let predecessor = parts.topology.recovery.superseded.first(where: { $0.cluster == beacon.cluster })
     else { return hello.leader == .none && discovery.snapshots.superseded == beacon.cluster }
+    let isLed: Bool = hello.leader != .none
+    let isRival: Bool = rivals.notePredecessor(beacon.cluster, isLed: isLed, now, timeout: settings.joinTimeout)
+    // A member without a leader would obey, although its cluster has writes of its own.
+    guard isLed || !isRival else { return false }
     let notice: EvictionNotice = EvictionNotice(index: LogIndex(~UInt64(predecessor.generation)))
     send(.evicted(notice), cluster: beacon.cluster, to: beacon.source, at: address)
-    return hello.leader == .none || !rivals.noteLedPredecessor(now, timeout: settings.joinTimeout)
+    return !isRival
   }
 }
 

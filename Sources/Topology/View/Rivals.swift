@@ -36,15 +36,22 @@ package struct Rivals: Sendable {
   package private(set) var all: [Rival] = []
   /// When a superseded cluster was first and last heard to have a leader, without a long silence in between.
   private var ledPredecessor: (first: UInt64, last: UInt64)?
+  /// The superseded cluster that has kept a leader, such as the original of copied data directories.
+  private var runningPredecessor: ClusterID?
 
   package init() {}
 
-  /// Returns whether a superseded cluster has had a leader for `timeout`. A node that resumes after a pause still names
-  /// its leader for a moment.
-  package mutating func noteLedPredecessor(_ now: UInt64, timeout: UInt64) -> Bool {
+  /// Notes a beacon of a superseded cluster, and returns whether that cluster is a rival. It becomes one when it has
+  /// had a leader for `timeout`, since a node that resumes after a pause still names its leader for a moment. It then
+  /// remains one during its elections.
+  package mutating func notePredecessor(_ cluster: ClusterID, isLed: Bool, _ now: UInt64, timeout: UInt64) -> Bool {
+    if cluster == runningPredecessor, all.contains(where: { $0.cluster == cluster }) { return true }
+    guard isLed else { return false }
     let first: UInt64 = ledPredecessor.flatMap { now < $0.last + timeout ? $0.first : nil } ?? now
     ledPredecessor = (first, now)
-    return now >= first + timeout
+    guard now >= first + timeout else { return false }
+    runningPredecessor = cluster
+    return true
   }
 
   /// Takes news of a rival, and how many members it has if they are one of these; returns whether it is new.
