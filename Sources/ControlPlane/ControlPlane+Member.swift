@@ -76,7 +76,7 @@ extension ControlPlane {
   /// Notes where a member is heard. If that isn't where the topology has it, and nothing comes from there for a while,
   /// a leader corrects the log: somebody else's copy of its JOIN came first, or it moved.
   private func noteAddress(of node: NodeID, _ address: PeerAddress, _ now: UInt64) {
-    if !successors.isEmpty { successors.forget(node) }
+    if !successors.isEmpty { successors.forget(node, now) }
     guard let home = home(of: node) else { return }
     let known = parts.news.roamers.firstIndex { $0.id == node }
     if home == address {
@@ -167,7 +167,9 @@ extension ControlPlane {
       let seniority: Seniority = parts.topology.seniority(ofBranch: isSenior)
       return noteRival(cluster.branch(isSenior: isSenior), seniority, hello, beacon, address, now)
     }
-    if beacon.cluster == cluster, !successors.isEmpty, !isExcluded(beacon.source) { successors.forget(beacon.source) }
+    if beacon.cluster == cluster, !successors.isEmpty, !isExcluded(beacon.source) {
+      successors.forget(beacon.source, now)
+    }
     witness(hello, beacon, address, now)
     if !hello.isMember {
       seekerHeard = now

@@ -13,13 +13,12 @@ extension ControlPlane {
     }
     let pending = parts.raft.leader == nil ? pendingMembers : []
     for member in pending where member.peer == address && member.id != beacon.source { successors.note(member.id, now) }
-    // A node locks its data directory, so another process with that directory is as good a proof.
     if !hello.isMember, let directory = hello.notes.offer?.directory, directory != 0, parts.hasTopology {
       successors.note(directory: directory, of: beacon.source)
       for member in parts.topology.members.compactMap(\.self) + pending
       where member.id != id && member.id != beacon.source {
         let known = member.storage.directory != 0 ? member.storage.directory : successors.directory(of: member.id)
-        if known == directory { successors.note(member.id, now) }
+        if known == directory { successors.note(claimOn: member.id, now) }
       }
     }
     strangers.note(sender: beacon.source, at: address, now)

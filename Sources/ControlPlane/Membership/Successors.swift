@@ -20,6 +20,10 @@ struct Successors: Sendable {
   private var seekers: [(id: NodeID, heard: UInt64)] = []
   /// The data directories of the latest seekers, which the topology records only once they are members.
   private var directories: [(id: NodeID, directory: UInt64)] = []
+  /// When a seeker was first heard with a member's data directory.
+  private var claimedSince: [NodeID: UInt64] = [:]
+  /// Members that kept running after that, so their directories have been copied.
+  private var cloned: Set<NodeID> = []
   /// Members that were heard taking part in the cluster. A node never becomes a seeker again under the same id.
   private var participants: Set<NodeID> = []
   /// Members that were heard taking part in another cluster instead.
@@ -47,6 +51,14 @@ struct Successors: Sendable {
     }
     guard places.count < Topology.maximumMembers else { return }
     places.append(Place(member: member, since: now, heard: now))
+  }
+
+  /// A seeker has this member's data directory. A node locks its directory, so that counts like its address, unless
+  /// copies are known to exist.
+  mutating func note(claimOn member: NodeID, _ now: UInt64) {
+    guard !cloned.contains(member) else { return }
+    claimedSince[member] = claimedSince[member] ?? now
+    note(member, now)
   }
 
   /// The cluster has admitted another process at this member's address. That proof outlasts the other process.
@@ -90,7 +102,8 @@ struct Successors: Sendable {
   }
 
   /// The member itself was heard, here or elsewhere: it lives.
-  mutating func forget(_ member: NodeID) {
+  mutating func forget(_ member: NodeID, _ now: UInt64) {
+    if let since: UInt64 = claimedSince[member], now >= since + patience { cloned.insert(member) }
     places.removeAll { $0.member == member }
     givenUp.removeAll { $0 == member }
   }
@@ -99,6 +112,8 @@ struct Successors: Sendable {
   mutating func keep(_ isMember: (NodeID) -> Bool) {
     places.removeAll { !isMember($0.member) }
     givenUp.removeAll { !isMember($0) }
+    claimedSince = claimedSince.filter { isMember($0.key) }
+    cloned = cloned.filter(isMember)
     participants = participants.filter(isMember)
     outsiders = outsiders.filter(isMember)
   }
