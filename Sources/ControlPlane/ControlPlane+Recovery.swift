@@ -37,11 +37,20 @@ extension ControlPlane {
     else { return hello.leader == .none && discovery.snapshots.superseded == beacon.cluster }
     let isLed: Bool = hello.leader != .none
     let isRival: Bool = rivals.notePredecessor(beacon.cluster, isLed: isLed, now, timeout: settings.joinTimeout)
-    // A member without a leader would obey, although its cluster has writes of its own.
-    guard isLed || !isRival else { return false }
-    let notice: EvictionNotice = EvictionNotice(index: LogIndex(~UInt64(predecessor.generation)))
-    send(.evicted(notice), cluster: beacon.cluster, to: beacon.source, at: address)
+    if let notice: EvictionNotice = predecessor.notice(answering: hello, isRival: isRival) {
+      send(.evicted(notice), cluster: beacon.cluster, to: beacon.source, at: address)
+    }
     return !isRival
+  }
+}
+
+extension Recovery.Predecessor {
+  /// The notice for a node of this cluster; nil if it could end a cluster that has writes of its own.
+  func notice(answering hello: Hello, isRival: Bool) -> EvictionNotice? {
+    if let lastIndex { return hello.index < lastIndex ? EvictionNotice(index: lastIndex) : nil }
+    // A node without a leader obeys, and one of 0.4.0 always does.
+    let isSafe: Bool = hello.leader == .none ? !isRival : hello.notes.level >= Feature.diskSets.level
+    return isSafe ? EvictionNotice(index: LogIndex(~UInt64(generation))) : nil
   }
 }
 

@@ -41,32 +41,42 @@ import Testing
     #expect(world.wait(seconds: 6) { $0.hosts.allSatisfy { !$0.isUp } })
   }
 
-  @Test("a cluster on copies of all data directories does not evict the original during an election")
-  func copiedCluster() {
+  /// How a cluster on copied data directories meets the running original.
+  enum Encounter: CaseIterable {
+    /// The original has no leader when the two first hear each other.
+    case duringElection
+    /// The copy has no writes, so it dissolves and its nodes wait.
+    case withWaitingNodes
+    /// One directory was not copied, so the copy takes its node for a leftover.
+    case withPartialCopy
+  }
+
+  @Test("nodes on copied data directories do not harm the original when it is split", arguments: Encounter.allCases)
+  func copiedCluster(encounter: Encounter) {
     var world = world(hosts: 6, expecting: 3, copies: 3)
-    let (originals, copies) = (0..<3, 3..<6)
+    let (originals, copies) = (0..<3, encounter == .withPartialCopy ? 3..<5 : 3..<6)
     for host in originals { world.start(host) }
     #expect(world.wait(seconds: 30) { originals.allSatisfy($0.isReady) })
     #expect(world.call(0, "PUT", "/shared", body: []) == 201)
     world.advance(3000)
-    let cluster = world.hosts[0].control!.cluster
+    let processes = originals.map { world.hosts[$0].control?.id }
     let cut = world.network.begin(originals.flatMap { one in copies.flatMap { [(one, $0), ($0, one)] } }, .all)
     for (original, copy) in zip(originals, copies) {
       world.hosts[copy].disk = world.hosts[original].disk!.clone()
       world.start(copy)
     }
     #expect(world.wait(seconds: 60) { copies.allSatisfy($0.isReady) })
-    #expect(world.call(3, "PUT", "/shared", body: []) == 200)
+    if encounter != .withWaitingNodes { #expect(world.call(3, "PUT", "/shared", body: []) == 200) }
     #expect(world.call(0, "PUT", "/original", body: []) == 201)
     world.network.end(cut)
-    world.advance(15_000)
+    if encounter != .duringElection { world.advance(15_000) }
 
-    let isolation = world.network.begin(originals.flatMap { one in originals.map { (one, $0) } }, .all)
+    let split = world.network.begin(originals.flatMap { one in originals.map { (one, $0) } }, .all)
+    world.advance(8000)
+    world.network.end(split)
     world.advance(5000)
-    world.network.end(isolation)
-    world.advance(5000)
-    #expect(originals.allSatisfy { world.hosts[$0].control?.cluster == cluster })
-    #expect(world.call(0, "GET", "/original", body: []) == 200)
+    #expect(originals.map { world.hosts[$0].control?.id } == processes)
+    for host in originals { #expect(world.call(host, "PUT", "/original", body: []) == 200) }
   }
 
   #if DEBUG

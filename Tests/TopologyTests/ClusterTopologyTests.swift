@@ -44,13 +44,17 @@ import Wire
     #expect(try TopologyCommand(decoding: command.encoded()) == command)
   }
 
-  @Test("an absent member and superseded clusters are recorded during a cold start only, and survive encoding")
-  func coldStartWithoutMember() throws {
+  @Test(
+    "an absent member and superseded clusters are recorded during a cold start only, and survive encoding",
+    arguments: [nil, LogIndex(14)])
+  func coldStartWithoutMember(lastIndex: LogIndex?) throws {
     var topology = three()
     topology.level = FeatureLevel.current
     var absent = member(7)
     (absent.journal, absent.zone, absent.evicts, absent.storage.directory) = (id(8), "a", true, 9)
-    let superseded = [Recovery.Predecessor(id(10), generation: 11)]
+    let superseded = [
+      Recovery.Predecessor(id(10), generation: 11), Recovery.Predecessor(id(12), generation: 13, lastIndex: lastIndex),
+    ]
     let steps: [Recovery.Step] = [.keepAbsent(absent), .supersede(superseded)]
     let commands = try steps.map { try TopologyCommand(decoding: TopologyCommand.recover($0).encoded()) }
     #expect(commands == steps.map(TopologyCommand.recover))

@@ -7,7 +7,7 @@ import Wire
 //   step      1 claim: id 16, source, history, base 4; 2 begin: set; 3 mergeMaps: count 1, each map;
 //             4 offer: round 4, offer; 5 setObstacle: text; 6 resolve: round 4, four sets, rollbacks;
 //             7 keepAbsent: member, details, zone text, directory 8; 8 supersede: clusters
-//   clusters  count 1, each id 16, generation 4
+//   clusters  count 1, each id 16, generation 4; if the count has the flag 0x80 (level 4), also last index 8 (0: none)
 //   rollbacks count 1, each two ranks
 //   recovery  round 4 and, unless 0: set, count 2, each offer, cold start 1, obstacle text, forced 1, base 4,
 //             interruptions 2 + n, superseded clusters, rollbacks
@@ -37,10 +37,12 @@ extension BeaconWriter {
   }
 
   private mutating func clusters(_ clusters: [Recovery.Predecessor]) {
-    u8(UInt8(clusters.count))
+    let hasIndices: Bool = clusters.contains { $0.lastIndex != nil }
+    u8(UInt8(clusters.count) | (hasIndices ? 0x80 : 0))
     for predecessor in clusters {
       id(predecessor.cluster)
       u32(predecessor.generation)
+      if hasIndices { u64(predecessor.lastIndex?.rawValue ?? 0) }
     }
   }
 
@@ -161,9 +163,16 @@ extension BeaconReader {
 
   private mutating func clusters() throws(BeaconError) -> [Recovery.Predecessor] {
     var clusters: [Recovery.Predecessor] = []
-    for _ in 0..<(try count8(atMost: Recovery.maximumSuperseded)) {
-      clusters.append(Recovery.Predecessor(try id(), generation: try u32()))
+    let head: UInt8 = try u8()
+    let (count, hasIndices): (UInt8, Bool) = (head & 0x7F, head & 0x80 != 0)
+    guard count <= Recovery.maximumSuperseded else { throw .malformed }
+    for _ in 0..<count {
+      let (cluster, generation): (ClusterID, UInt32) = (try id(), try u32())
+      let index: UInt64 = hasIndices ? try u64() : 0
+      clusters.append(
+        Recovery.Predecessor(cluster, generation: generation, lastIndex: index == 0 ? nil : LogIndex(index)))
     }
+    guard hasIndices == clusters.contains(where: { $0.lastIndex != nil }) else { throw .malformed }
     return clusters
   }
 

@@ -80,8 +80,15 @@ package struct Recovery: Equatable, Sendable {
     /// As in its last manifest.
     package let cluster: ClusterID
     package let generation: UInt32
+    /// The log index of that manifest, if the journals of all its members were loaded. From `Feature.diskSets` on.
+    ///
+    /// Only a node that was removed before this index can then be left over. Any other one proves that the journals
+    /// were copies.
+    package let lastIndex: LogIndex?
 
-    package init(_ cluster: ClusterID, generation: UInt32) { (self.cluster, self.generation) = (cluster, generation) }
+    package init(_ cluster: ClusterID, generation: UInt32, lastIndex: LogIndex? = nil) {
+      (self.cluster, self.generation, self.lastIndex) = (cluster, generation, lastIndex)
+    }
   }
 
   /// A change, as an entry of the log. Each may be applied twice.

@@ -41,7 +41,7 @@ package struct RecoveryPlan {
     if hasQuorum, topology.permits(.diskSets) { roster = previous.disks.roster }
     hasEverybody = unproven.isEmpty && absent.isEmpty && hasQuorum
     if hasQuorum, let step: Recovery.Step = Self.keepAbsent(previous, topology, holders) { preparation.append(step) }
-    if let step: Recovery.Step = Self.supersede(previous, topology) { preparation.append(step) }
+    if let step: Recovery.Step = Self.supersede(previous, topology, holders) { preparation.append(step) }
     if !roster.isEmpty, previous.disks.isComplete { preparation += withdrawals(of: offers, previous, topology) }
     let mayResume: Bool = hasQuorum || mayBranch
     // The missing directories may have continued any partition.
@@ -119,10 +119,14 @@ package struct RecoveryPlan {
   }
 
   /// A member of the previous cluster may still be running, even one that was removed before the manifest was written.
-  private static func supersede(_ previous: Topology, _ topology: Topology) -> Recovery.Step? {
-    let all: [Recovery.Predecessor] =
-      previous.recovery.superseded + [Recovery.Predecessor(previous.cluster, generation: previous.generation)]
-    let latest: [Recovery.Predecessor] = all.suffix(Recovery.maximumSuperseded)
+  private static func supersede(_ previous: Topology, _ topology: Topology, _ holders: [RecoveryTally.Holder])
+    -> Recovery.Step?
+  {
+    let lacksMember: Bool = zip(previous.members, holders).contains { $0 != nil && ($1 == .absent || $1 == .lost) }
+    let newest: Recovery.Predecessor = Recovery.Predecessor(
+      previous.cluster, generation: previous.generation, lastIndex: lacksMember ? nil : previous.index)
+    let latest: [Recovery.Predecessor] = (previous.recovery.superseded + [newest])
+      .filter { $0.lastIndex == nil || topology.permits(.diskSets) }.suffix(Recovery.maximumSuperseded)
     return latest == topology.recovery.superseded ? nil : .supersede(latest)
   }
 
