@@ -235,11 +235,10 @@ struct CoreRelayTests {
   func readBehindReturned(seed: UInt64) throws {
     let cluster = TestCluster(2, seed: seed)
     cluster.settle()
-    let key = cluster.key(of: 0)
-    cluster.own(cluster.nodes[0].partition(of: key), 1)
-    cluster.publish(to: [0])
-    // By then the write is not sent ahead on its own: see `PartitionQueue`.
-    cluster.advance(cluster.nodes[0].limits.linkRefresh + 10)
+    // The partition moves away and back unnoticed by node 0, which would otherwise hold the read.
+    let key = cluster.key(of: 1)
+    cluster.own(cluster.nodes[0].partition(of: key), 0)
+    cluster.publish(to: [1])
     // Both are under way when the other node hears of the write.
     for pipe in cluster.pipes { pipe.isDead = true }
     let client = cluster.nodes[0].connect()
@@ -250,6 +249,7 @@ struct CoreRelayTests {
     cluster.tap = { node, _ in
       guard node == 1 else { return }
       cluster.tap = nil
+      cluster.own(cluster.nodes[0].partition(of: key), 1)
       cluster.publish(to: [1])
     }
     for pipe in cluster.pipes { pipe.isDead = false }

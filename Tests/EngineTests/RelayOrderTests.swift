@@ -54,6 +54,22 @@ struct RelayOrderTests {
     cluster.checkAtRest()
   }
 
+  @Test("a write waits for one of its key that a new owner returns late", arguments: [false, true])
+  func slowNewOwner(isMoveOld: Bool) {
+    let (cluster, key) = move(to: 2, knownTo: [0, 1])
+    let (client, limits) = (cluster.nodes[0].connect(), cluster.nodes[0].limits)
+    if isMoveOld { cluster.advance(limits.linkRefresh + 10) }
+    cluster.hold(0, 2)
+    client.send(request("PUT", "/" + key, body: "first") + request("PUT", "/" + key, body: "second"))
+    cluster.advance(limits.linkGrace + 20)
+    #expect(cluster.nodes[0].cores[0].shard.metrics.value(.relayed) == 1)
+    cluster.publish(to: [2])
+    cluster.hold(0, 2, false)
+    cluster.advance(50)
+    #expect(client.takeAnswers().map(\.status) == [201, 200])
+    cluster.checkAtRest()
+  }
+
   @Test("writes that two nodes return one after the other keep their order")
   func keepsOrderOfReturned() {
     let (cluster, key) = move(to: 2, knownTo: [1])

@@ -119,5 +119,7 @@ extension SimulationOptions {
     952596,
     // An evicted process sealed the journal of its crashed predecessor, which then stood in for a paused node.
     955110,
+    // A new owner's refusal of a write was delayed, and the next write of the key overtook it.
+    960130,
   ]
 }

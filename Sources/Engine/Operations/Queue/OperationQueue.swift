@@ -30,8 +30,8 @@ struct OperationQueue: ~Copyable {
   var nextTry: UInt64 = .max
   /// The link to each partition's owner by the previous topology, as in `Routes`.
   private var owners: [Int] = []
-  /// When all new owners are assumed to know of their partitions (monotonic milliseconds).
-  private var unconfirmedUntil: UInt64 = 0
+  /// Includes all partitions whose new owner has not accepted an operation from this core yet.
+  private var unconfirmed: PartitionSet = PartitionSet()
 
   /// Nanoseconds between two attempts: what a link needs to come up on a local network. A node without a lease waits
   /// for more than that, and is told when it has one.
@@ -113,8 +113,6 @@ struct OperationQueue: ~Copyable {
     guard !moved.isEmpty, !shard.isShuttingDown else { return }
     allocatePartitions()
     let (now, limits): (UInt64, Limits) = (shard.monotonicMilliseconds, shard.limits)
-    if now >= unconfirmedUntil { for index in partitions.indices { partitions[index].assumeConfirmed() } }
-    unconfirmedUntil = now + UInt64(limits.linkRefresh)
     let movedSet: PartitionSet = PartitionSet(moved)
     var inFlight: [Int: [WaitToken]] = [:]
     for (token, view, isDown) in relayed() {
@@ -130,7 +128,10 @@ struct OperationQueue: ~Copyable {
       partitions[index].strand(token, key, until: until)
     }
     for index in moved {
-      partitions[index].ownerChanged(inFlight: inFlight[index] ?? [], until: now + UInt64(limits.linkGrace))
+      partitions[index].ownerChanged(
+        inFlight: inFlight[index] ?? [], until: now + UInt64(limits.linkGrace),
+        probesUntil: now + UInt64(limits.linkRefresh))
+      unconfirmed.insert(index)
     }
     awaitingReplies = PartitionSet(awaitingReplies + moved.filter { partitions[$0].awaitsReplies }).elements
   }
@@ -138,25 +139,29 @@ struct OperationQueue: ~Copyable {
   /// Records that an operation is being relayed.
   @inline(__always)
   mutating func relayed(_ operation: UnsafePointer<Operation>, _ token: WaitToken, _ shard: borrowing Shard) {
-    guard shard.monotonicMilliseconds < unconfirmedUntil else { return }
-    probe(with: operation, token, until: shard.monotonicMilliseconds + UInt64(shard.limits.linkGrace))
+    guard unconfirmed.contains(Int(operation.pointee.key.partition.rawValue)) else { return }
+    probe(with: operation, token, shard)
   }
 
   @inline(never)
-  private mutating func probe(with operation: UnsafePointer<Operation>, _ token: WaitToken, until: UInt64) {
+  private mutating func probe(with operation: UnsafePointer<Operation>, _ token: WaitToken, _ shard: borrowing Shard) {
+    let index: Int = Int(operation.pointee.key.partition.rawValue)
+    if partitions[index].isConfirmed { return unconfirmed.remove(index) }
     // Any copy answers a local read. A new owner keeps a cache's writes waiting until older leases have ended.
     let needsOwner: Bool =
       operation.pointee.kind.isWrite || operation.pointee.hasOptions && operation.pointee.options.readLevel != .local
     guard needsOwner, operation.pointee.kind.isOrdered, !operation.pointee.key.isCached else { return }
-    let index: Int = Int(operation.pointee.key.partition.rawValue)
+    let now: UInt64 = shard.monotonicMilliseconds
     let isListed: Bool = partitions[index].awaitsReplies
-    partitions[index].relayed(token, until: until)
+    let blocksKey: Bool = operation.pointee.kind.isWrite && operation.pointee.kind != .send
+    partitions[index].relayed(
+      token, writing: blocksKey ? operation.pointee.key : nil, now: now, until: now + UInt64(shard.limits.linkGrace))
     if !isListed, partitions[index].awaitsReplies { awaitingReplies.append(index) }
   }
 
   /// Opens all partitions. A node that shuts down holds no operations, so it would have to refuse them.
   mutating func shutDown() {
     for index in exchange(&awaitingReplies, with: []) { partitions[index].open() }
-    (unconfirmedUntil, nextTry) = (0, count > 0 ? 0 : .max)
+    (unconfirmed, nextTry) = (PartitionSet(), count > 0 ? 0 : .max)
   }
 }

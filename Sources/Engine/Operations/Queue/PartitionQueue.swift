@@ -4,19 +4,23 @@ import Wire
 /// The operations of one partition that cannot be executed or relayed yet, in their order.
 ///
 /// A node returns the operations of a partition that it does not own. Later ones must not overtake those, so after a
-/// change of the owner the queue passes through all of its states. Times are monotonic milliseconds.
+/// change of the owner the queue passes through its states in turn. Times are monotonic milliseconds.
 struct PartitionQueue {
   enum State {
     case open
     /// Blocked until the previous owner has replied to these operations.
     case draining([WaitToken], until: UInt64)
-    /// The new owner may not know of the change yet, so the next operation goes alone.
+    /// The new owner may not know of the change yet.
     case unconfirmed
-    /// Blocked until the new owner has accepted that operation.
+    /// Blocked until the new owner has accepted the first operation.
     case probing(WaitToken, until: UInt64)
+    /// The first operation may still be returned, but that has become unlikely. So each write blocks only its key.
+    case guardingKeys(WaitToken)
   }
 
   private(set) var state: State = .open
+  /// Until when the new owner is likely not to know of the change.
+  private var probesUntil: UInt64 = 0
   /// Those that another node has returned, which are older than all that were never sent.
   private var returned: [HeldOperation] = []
   private var unsent: [HeldOperation] = []
@@ -28,12 +32,19 @@ struct PartitionQueue {
 
   var isEmpty: Bool { returned.isEmpty && unsent.isEmpty }
   var operations: [HeldOperation] { returned.sorted { $0.serial < $1.serial } + unsent }
+  /// Whether the owner has accepted an operation since the last change.
+  var isConfirmed: Bool { if case .open = state { true } else { false } }
   /// Whether `advance` may have something to do.
-  var awaitsReplies: Bool { blocker != nil || !stranded.isEmpty }
+  var awaitsReplies: Bool {
+    switch state {
+    case .open, .unconfirmed: !stranded.isEmpty
+    case .draining, .probing, .guardingKeys: true
+    }
+  }
 
   private var blocker: (tokens: [WaitToken], until: UInt64)? {
     switch state {
-    case .open, .unconfirmed: nil
+    case .open, .unconfirmed, .guardingKeys: nil
     case .draining(let tokens, let until): (tokens, until)
     case .probing(let token, let until): ([token], until)
     }
@@ -56,7 +67,8 @@ struct PartitionQueue {
   // MARK: Transitions
 
   /// The owner has changed while these operations were on their way to a previous one.
-  mutating func ownerChanged(inFlight: [WaitToken], until: UInt64) {
+  mutating func ownerChanged(inFlight: [WaitToken], until: UInt64, probesUntil: UInt64) {
+    self.probesUntil = probesUntil
     let tokens: [WaitToken] = (blocker?.tokens ?? []) + inFlight
     state = tokens.isEmpty ? .unconfirmed : .draining(tokens, until: blocker?.until ?? until)
   }
@@ -67,12 +79,16 @@ struct PartitionQueue {
   }
 
   /// An operation that only the owner accepts is being relayed.
-  mutating func relayed(_ token: WaitToken, until: UInt64) {
-    if case .unconfirmed = state { state = .probing(token, until: until) }
+  ///
+  /// - Parameter key: the key that it writes, if later operations on that key must not overtake it.
+  mutating func relayed(_ token: WaitToken, writing key: KeyRef?, now: UInt64, until: UInt64) {
+    switch state {
+    case .open, .draining, .probing: return
+    case .unconfirmed: state = now < probesUntil ? .probing(token, until: until) : .guardingKeys(token)
+    case .guardingKeys: break
+    }
+    if let key { strand(token, key, until: .max) }
   }
-
-  /// The new owner knows of the change by now.
-  mutating func assumeConfirmed() { if case .unconfirmed = state { state = .open } }
 
   mutating func open() { (state, stranded) = (.open, [:]) }
 
@@ -83,10 +99,13 @@ struct PartitionQueue {
     where !writes.reversed().contains(where: { now < $0.until && postponed.isRelayed($0.token) }) {
       (stranded[key], hasChanged) = (nil, true)
     }
-    guard let blocker, now >= blocker.until || !postponed.isAnyRelayed(blocker.tokens) else { return hasChanged }
     switch state {
-    case .probing(let token, _): state = postponed.find(token)?.pointee.reason == .owner ? .unconfirmed : .open
-    case .draining, .open, .unconfirmed: state = .unconfirmed
+    case .draining(let tokens, let until) where now >= until || !postponed.isAnyRelayed(tokens): state = .unconfirmed
+    case .probing(let token, _) where !postponed.isRelayed(token),
+      .guardingKeys(let token) where !postponed.isRelayed(token):
+      state = postponed.find(token)?.pointee.reason == .owner ? .unconfirmed : .open
+    case .probing(let token, let until) where now >= until: state = .guardingKeys(token)
+    case .open, .unconfirmed, .draining, .probing, .guardingKeys: return hasChanged
     }
     return true
   }
