@@ -3,6 +3,7 @@ import Testing
 @testable import Basics
 @testable import Engine
 @testable import EngineTestSupport
+@testable import Topology
 @testable import Wire
 
 @Suite("The order of relayed operations when a partition moves")
@@ -68,6 +69,30 @@ struct RelayOrderTests {
     cluster.advance(50)
     #expect(client.takeAnswers().map(\.status) == [201, 200])
     cluster.checkAtRest()
+  }
+
+  @Test("a slow write that a new owner has accepted blocks its key only until the next ping", arguments: [false, true])
+  func slowFirstWrite(isMoveOld: Bool) {
+    let cluster = TestCluster(3, factor: 3, owner: 1)
+    cluster.govern()
+    let (node, key) = (cluster.nodes[0], cluster.key(of: 1))
+    let partition = PartitionID(UInt16(node.partition(of: key)))
+    let entry = cluster.topology.partitions[Int(partition.rawValue)]
+    cluster.apply(.place([.init(partition: partition, replicas: SlotList([2, 1, 0]))]))
+    cluster.apply(.handOver([.init(partition: partition, epoch: entry.epoch, version: entry.version, successor: 2)]))
+    cluster.publish()
+    cluster.govern()
+    #expect(cluster.topology.partitions[Int(partition.rawValue)].owner == 2)
+    if isMoveOld { cluster.advance(node.limits.linkRefresh + 10) }
+
+    cluster.hold(1, 2)
+    let (slow, other) = (node.connect(), node.connect())
+    slow.send(request("PUT", "/\(key)?w=3&timeout=20s", body: "first"))
+    cluster.settle()
+    other.send(request("PUT", "/\(key)?w=1", body: "second"))
+    cluster.advance(node.limits.linkPing + 50)
+    #expect(other.takeAnswers().map(\.status) == [200])
+    #expect(slow.takeAnswers().isEmpty)
   }
 
   @Test("writes that two nodes return one after the other keep their order")

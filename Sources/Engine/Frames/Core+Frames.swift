@@ -301,6 +301,10 @@ extension Core {
         let link = links[peer.pointee.link]
         if frame.id == LinkFlow.busyID { link.pointee.busyAt = monotonicMilliseconds }
         link.pointee.health.pong(of: frame.id, latest: link.pointee.pinged, now: monotonicMilliseconds)
+        // Other ids are signals, and a ping overtakes queued frames.
+        if frame.id > LinkFlow.busyID, frame.id <= link.pointee.pinged, link.pointee.queue.isEmpty {
+          operations.queue.notePong(on: link.pointee.index, sentAt: frame.id)
+        }
       }
     case .close:
       guard CloseFrame.read(frame) != nil else { return refuse(connection, .malformed) }

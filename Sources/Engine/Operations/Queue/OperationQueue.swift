@@ -32,6 +32,8 @@ struct OperationQueue: ~Copyable {
   private var owners: [Int] = []
   /// Includes all partitions whose new owner has not accepted an operation from this core yet.
   private var unconfirmed: PartitionSet = PartitionSet()
+  /// When the newest answered ping of each link was sent (monotonic milliseconds).
+  private var answeredPings: [Int: UInt64] = [:]
 
   /// Nanoseconds between two attempts: what a link needs to come up on a local network. A node without a lease waits
   /// for more than that, and is told when it has one.
@@ -71,7 +73,8 @@ struct OperationQueue: ~Copyable {
   /// Removes the operations if they are to be tried now. Those that still have to wait must be appended in this order.
   mutating func takeDue(_ postponed: borrowing PostponedOperations, now: UInt64) -> [HeldOperation] {
     for index in exchange(&awaitingReplies, with: []) {
-      if partitions[index].advance(postponed, now: now / 1_000_000) { nextTry = 0 }
+      let answeredPing: UInt64 = owners.isEmpty ? 0 : answeredPings[owners[index]] ?? 0
+      if partitions[index].advance(postponed, answeredPing: answeredPing, now: now / 1_000_000) { nextTry = 0 }
       if partitions[index].awaitsReplies { awaitingReplies.append(index) }
     }
     guard now >= nextTry else { return [] }
@@ -134,6 +137,11 @@ struct OperationQueue: ~Copyable {
       unconfirmed.insert(index)
     }
     awaitingReplies = PartitionSet(awaitingReplies + moved.filter { partitions[$0].awaitsReplies }).elements
+  }
+
+  /// Records that the node of a link has received all operations that were relayed before this time.
+  mutating func notePong(on link: Int, sentAt time: UInt64) {
+    if !awaitingReplies.isEmpty { answeredPings[link] = time }
   }
 
   /// Records that an operation is being relayed.

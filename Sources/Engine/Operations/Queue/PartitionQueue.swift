@@ -18,7 +18,16 @@ struct PartitionQueue {
     case guardingKeys(WaitToken)
   }
 
+  private struct StrandedWrite {
+    let token: WaitToken
+    let until: UInt64
+    /// Whether it went to the current owner, who returns none once it has accepted the first operation.
+    let isAtNewOwner: Bool
+  }
+
   private(set) var state: State = .open
+  /// When the first operation was sent to the new owner.
+  private var probedAt: UInt64 = 0
   /// Until when the new owner is likely not to know of the change.
   private var probesUntil: UInt64 = 0
   /// Those that another node has returned, which are older than all that were never sent.
@@ -28,7 +37,7 @@ struct PartitionQueue {
   private(set) var firstReturned: UInt64 = .max
   /// Unanswered writes that may be returned, by key. Draining is brief and skips a previous owner that is down, but a
   /// paused one can still return a write, so its key stays blocked until the write ends. See also `PacedUploads`.
-  private var stranded: [UInt64: [(token: WaitToken, until: UInt64)]] = [:]
+  private var stranded: [UInt64: [StrandedWrite]] = [:]
 
   var isEmpty: Bool { returned.isEmpty && unsent.isEmpty }
   var operations: [HeldOperation] { returned.sorted { $0.serial < $1.serial } + unsent }
@@ -74,8 +83,9 @@ struct PartitionQueue {
   }
 
   /// Blocks a key behind a write that another node has not answered.
-  mutating func strand(_ token: WaitToken, _ key: KeyRef, until: UInt64) {
-    stranded[Self.identity(of: key), default: []].append((token, until))
+  mutating func strand(_ token: WaitToken, _ key: KeyRef, until: UInt64, isAtNewOwner: Bool = false) {
+    let write: StrandedWrite = StrandedWrite(token: token, until: until, isAtNewOwner: isAtNewOwner)
+    stranded[Self.identity(of: key), default: []].append(write)
   }
 
   /// An operation that only the owner accepts is being relayed.
@@ -84,16 +94,20 @@ struct PartitionQueue {
   mutating func relayed(_ token: WaitToken, writing key: KeyRef?, now: UInt64, until: UInt64) {
     switch state {
     case .open, .draining, .probing: return
-    case .unconfirmed: state = now < probesUntil ? .probing(token, until: until) : .guardingKeys(token)
+    case .unconfirmed:
+      (state, probedAt) = (now < probesUntil ? .probing(token, until: until) : .guardingKeys(token), now)
     case .guardingKeys: break
     }
-    if let key { strand(token, key, until: .max) }
+    if let key { strand(token, key, until: .max, isAtNewOwner: true) }
   }
 
   mutating func open() { (state, stranded) = (.open, [:]) }
 
   /// Ends the waits whose operations were answered or returned, or whose time is over. Returns whether any has ended.
-  mutating func advance(_ postponed: borrowing PostponedOperations, now: UInt64) -> Bool {
+  ///
+  /// - Parameter answeredPing: when the newest ping that the owner has answered was sent. A refusal is immediate, so
+  ///   earlier operations that have not been returned were accepted, even if their results take longer.
+  mutating func advance(_ postponed: borrowing PostponedOperations, answeredPing: UInt64, now: UInt64) -> Bool {
     var hasChanged: Bool = false
     for (key, writes) in stranded
     where !writes.reversed().contains(where: { now < $0.until && postponed.isRelayed($0.token) }) {
@@ -101,13 +115,18 @@ struct PartitionQueue {
     }
     switch state {
     case .draining(let tokens, let until) where now >= until || !postponed.isAnyRelayed(tokens): state = .unconfirmed
-    case .probing(let token, _) where !postponed.isRelayed(token),
-      .guardingKeys(let token) where !postponed.isRelayed(token):
-      state = postponed.find(token)?.pointee.reason == .owner ? .unconfirmed : .open
+    case .probing(let token, _) where answeredPing > probedAt || !postponed.isRelayed(token),
+      .guardingKeys(let token) where answeredPing > probedAt || !postponed.isRelayed(token):
+      if postponed.find(token)?.pointee.reason == .owner { state = .unconfirmed } else { confirm() }
     case .probing(let token, let until) where now >= until: state = .guardingKeys(token)
     case .open, .unconfirmed, .draining, .probing, .guardingKeys: return hasChanged
     }
     return true
+  }
+
+  private mutating func confirm() {
+    state = .open
+    stranded = stranded.mapValues { writes in writes.filter { !$0.isAtNewOwner } }.filter { !$0.value.isEmpty }
   }
 
   private static func identity(of key: KeyRef) -> UInt64 { key.isAtomic ? key.atomicMapHash : key.hash }
