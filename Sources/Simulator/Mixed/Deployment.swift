@@ -98,6 +98,8 @@ extension World {
   }
 
   private func noteSeparation(of leaver: Int, _ run: MixedRun) {
+    // A process that is closing its connections cannot turn back if the network recovers.
+    guard hosts[leaver].machine?.node.ending == nil else { return }
     let staying: [Int] = run.deployment.running.filter { run.deployment.processes[$0]!.signalledAt == nil }
     let isSeparated: Bool =
       !staying.isEmpty

@@ -121,5 +121,7 @@ extension SimulationOptions {
     955110,
     // A new owner's refusal of a write was delayed, and the next write of the key overtook it.
     960130,
+    // The faults that had separated a leaver from the only staying node ended while the leaver was already exiting.
+    961113,
   ]
 }
