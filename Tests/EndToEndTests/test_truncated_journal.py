@@ -55,7 +55,11 @@ def test_a_late_journal_with_slightly_later_writes_is_kept(site):
     path, offset = locate(site, b"victim")
     path.write_bytes(path.read_bytes()[:offset])
     path.with_name("durable").unlink(missing_ok=True)
-    site.start(0, 2, every="off")
+    nodes = site.start(0, 2, every="off", is_ready=False)
+    # n2 had crashed before and held no copies, so n1 may still be running beside a single crash.
+    until(lambda: "Newer data may be on n1" in awaited(nodes[0]), "it waits for the other holder", 30)
+    assert run_kvd("recover", nodes[0].url, "--yes").returncode == 0
+    until(lambda: all(map(is_serving, nodes)), "they are ready", 30)
     site.start(1, every="off")
     until(lambda: any(b"victim" in path.read_bytes() for path in site.files(1, "*.before-loss")), "it is set aside", 20)
 
