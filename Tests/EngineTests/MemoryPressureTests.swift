@@ -8,6 +8,7 @@ import Testing
   private static let memory: Int = 64 << 20
   private static let critical: MemoryPressure = MemoryPressure(resident: 1 << 30, memory: memory)
   private static let normal: MemoryPressure = MemoryPressure(resident: 0, memory: memory)
+  private static let read: String = #"{"op":"get","key":"k"}"#
 
   private func makeNode() -> TestNode {
     var limits: Limits = TestNode.limits
@@ -48,6 +49,48 @@ import Testing
     #expect(recent.flatMap { $0.takeAnswers() }.count { $0.status < 300 } == recent.count)
     #expect(idle.allSatisfy { $0.isOpen && $0.received.isEmpty })
     for client in old where client.isOpen { client.reset() }
+    node.settle()
+  }
+
+  enum Holder: CaseIterable { case pipeline, batch, upload }
+
+  /// What each of 12 clients sends, so that the node holds about a megabyte for it.
+  private func requests(of holder: Holder) -> [UInt8] {
+    switch holder {
+    case .pipeline: Array(Array(repeating: request("GET", "/k"), count: 400).joined())
+    case .batch:
+      request(
+        "POST", "/v1/batch", [], Array("[\(Array(repeating: Self.read, count: 300).joined(separator: ","))]".utf8))
+    case .upload: Array(request("POST", "/v1/batch", [], [UInt8](repeating: 32, count: 1_000_000)).dropLast())
+    }
+  }
+
+  @Test("an emergency takes back the large buffers of stalled clients", arguments: Holder.allCases)
+  func largeBuffers(holder: Holder) {
+    let node: TestNode = makeNode()
+    #expect(node.ask("PUT", "/k", body: String(repeating: "v", count: 3000)).status == 201)
+    let clients: [TestClient] = connect(12, to: node, sending: [UInt8]())
+    for client in clients {
+      client.holdsSends = holder != .upload
+      client.send(requests(of: holder))
+      node.settle()
+    }
+    func heldBytes(after pressure: MemoryPressure) -> Int {
+      node.turn(0) { $0.relieve(pressure) }
+      node.settle()
+      return node.cores[0].connections.memory.buffers.bytes + node.cores[0].connections.chunks.used * Chunk.pageCount
+    }
+    let before: Int = heldBytes(after: Self.normal)
+    #expect(heldBytes(after: Self.critical) == before, "they have not stalled yet")
+    node.advance(300)
+    let slight = MemoryPressure(
+      resident: MemoryPressure.criticalBytes(memory: Self.memory) + 1 << 20, memory: Self.memory)
+    #expect(heldBytes(after: slight) == before, "this is no emergency")
+    #expect(clients.allSatisfy { $0.isOpen })
+    let allowance: Int = node.cores[0].configuration.plan.minimum(of: .clients)
+    let after: Int = heldBytes(after: Self.critical)
+    #expect(before > allowance && (allowance / 2...allowance).contains(after))
+    for client in clients where !client.isGone { client.reset() }
     node.settle()
   }
 

@@ -9,20 +9,22 @@ struct ClientEviction {
   /// About what the task of a busy stream takes, and OpenSSL's state of a connection.
   private static var streamBytes: Int { 2 * Limits.largeValue }
   private static var tlsBytes: Int { 16 << 10 }
-  /// Milliseconds after which a response that its client does not take counts as stalled.
-  private static var sendTimeout: UInt64 { 250 }
+  /// Milliseconds without progress after which a client counts as stalled.
+  private static var stallTimeout: UInt64 { 250 }
 
   /// Examines all clients. `now` is in monotonic milliseconds.
   ///
-  /// - Parameter includesAllStreams: also those that wait for the node.
-  init(_ connections: borrowing Connections, now: UInt64, includesAllStreams: Bool) {
+  /// - Parameter isEmergency: whether to include streams that wait for the node, and the large buffers of stalled
+  ///   clients. Those buffers have their own limits, but may have borrowed memory that the data now needs.
+  init(_ connections: borrowing Connections, now: UInt64, isEmergency: Bool) {
     for index in 0..<connections.high {
       let connection: UnsafeMutablePointer<Connection> = connections.slots + index
       guard connection.pointee.state == .open, connection.pointee.peer?.pointee.isOfNode != true else { continue }
-      guard includesAllStreams && connection.pointee.stream != 0 || Self.isEvictable(connection, now: now) else {
-        continue
+      guard isEmergency && connection.pointee.stream != 0 || Self.isEvictable(connection, now: now) else { continue }
+      var bytes: Int = Self.footprint(of: connection)
+      if isEmergency, let since: UInt64 = connections.stalledSince(connection), now >= since + Self.stallTimeout {
+        bytes = max(bytes, Self.bufferedBytes(of: connection, connections.shared))
       }
-      let bytes: Int = Self.footprint(of: connection)
       let stalled: Int = Int(now - min(now, connection.pointee.activity))
       if bytes > 0 { candidates.append((connection.pointee.id, bytes, bytes * (1 + stalled))) }
     }
@@ -34,7 +36,7 @@ struct ClientEviction {
     if connection.pointee.output.inFlight != nil {
       // Streams pile up too fast to wait for the timeout.
       if isStream, connection.pointee.output.unsent > Chunk.pageCount { return true }
-      return now >= connection.pointee.sendStart + sendTimeout
+      return now >= connection.pointee.sendStart + stallTimeout
     }
     if isStream { return false }
     if connection.pointee.output.isEmpty, !connection.pointee.isBlocked { return connection.pointee.output.gaps == 0 }
@@ -51,6 +53,26 @@ struct ClientEviction {
       if !connection.pointee.isResting { bytes += streamBytes }
     } else if connection.pointee.output.inFlight != nil {
       bytes += Chunk.pageCount + min(Chunk.pageCount, connection.pointee.output.unsent)
+    }
+    return bytes
+  }
+
+  /// All input and output of a connection that is on the heap.
+  private static func bufferedBytes(of connection: UnsafeMutablePointer<Connection>, _ shared: borrowing SharedBuffers)
+    -> Int
+  {
+    var bytes: Int = connection.pointee.input.count + (connection.pointee.body?.pointee.collected.count ?? 0)
+    if let long = connection.pointee.peer?.pointee.long, long.pointee.collected != nil { bytes += long.pointee.filled }
+    for start in [connection.pointee.output.inFlight, connection.pointee.output.first] {
+      guard let start else { continue }
+      for chunk in sequence(first: start, next: \.pointee.next) {
+        bytes += Chunk.pageCount
+        switch chunk.pointee.pin.kind {
+        case .heap, .counted, .page, .frameRest: bytes += chunk.pointee.tailCount
+        case .shared: bytes += shared.bytesPerReference(chunk.pointee.pin)
+        case .none, .segment, .frame, .interleaved: break
+        }
+      }
     }
     return bytes
   }

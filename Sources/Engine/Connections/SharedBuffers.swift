@@ -48,6 +48,9 @@ package struct SharedBuffers: ~Copyable {
 
   func contains(_ key: Key) -> Bool { ids[key] != nil }
 
+  /// The size of a pin's buffer, divided among all its references.
+  func bytesPerReference(_ pin: Pin) -> Int { entries[pin.segment].map { $0.bytes.count / $0.references } ?? 0 }
+
   /// Another reference to the buffer with this key; nil if there is none.
   package mutating func retain(_ key: Key) -> Reference? {
     guard let id = ids[key] else { return nil }

@@ -70,7 +70,7 @@ extension Core {
     shard.longPollLimit = allowance / Limits.largeValue / shard.configuration.shardCount
     runBatch()
     let eviction: ClientEviction = ClientEviction(
-      connections, now: monotonicMilliseconds, includesAllStreams: pressure.isEmergency)
+      connections, now: monotonicMilliseconds, isEmergency: pressure.isEmergency)
     let victims: [ConnectionID] = eviction.victims(
       toFree: 2 * pressure.excess / shard.coreCount, allowance: allowance / shard.coreCount)
     // The next sample continues with the others. In an emergency, the bound matters more than latency.
