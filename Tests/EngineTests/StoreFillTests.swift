@@ -45,6 +45,28 @@ import Wire
     }
   }
 
+  @Test("a cache evicts to make up for free pages that it cannot return to the kernel", arguments: [8_300, 10_500])
+  func fragments(size: Int) throws {
+    let memory = 64 << 20
+    var harness = StoreHarness(memory: memory, eviction: .lru, partitions: Self.partitions)
+    var keys = Keys()
+    let value = [UInt8](repeating: 1, count: size)
+    var peak = 0
+    for _ in 0..<2 * memory / size {
+      _ = try harness.put(keys.next(), value)
+      harness.settle()
+      while harness.store.hasExcess { _ = harness.store.takeExcess() }
+      harness.store.chargeFragments()
+      peak = max(peak, harness.store.pages.residentPages)
+    }
+    // Free pages are returned whenever a 64th of the memory has been freed.
+    let limit = harness.store.sharePages + harness.store.overdraftPages + harness.store.sharePages / 64
+    let live = harness.store.liveBytes
+    #expect(peak <= limit)
+    #expect(live > memory / 4 * 3)
+    harness.expectSound()
+  }
+
   @Test("growing logs and tables leave few holes", arguments: [100, 300, 1000, 3000])
   func holes(size: Int) throws {
     var harness = StoreHarness(memory: 1 << 30, partitions: Self.partitions, space: 1 << 30)

@@ -44,6 +44,7 @@ extension Core {
   @inline(never)
   package mutating func reportMemory() {
     shard.store.balanceDescriptors()
+    shard.store.chargeFragments()
     var usage: MemoryUsage = MemoryUsage()
     usage[.data] = shard.store.pages.residentPages << PageAllocator.pageShift
     usage.pinned = shard.store.removed.pages << PageAllocator.pageShift

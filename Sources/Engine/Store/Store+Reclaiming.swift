@@ -112,7 +112,8 @@ extension Store {
   /// What `evictionBound` limits: the records that are not on their way out, and their indexes.
   @inline(__always)
   private var keptBytes: Int {
-    let overheadPages: Int = indexPages &+ ordered.pages &+ hand.historyPages &+ chargedPages &+ gatheredPages
+    let overheadPages: Int =
+      indexPages &+ ordered.pages &+ hand.historyPages &+ chargedPages &+ gatheredPages &+ trim.chargedPages
     return liveBytes &- victimBytes &+ overheadPages &<< PageAllocator.pageShift &+ 10 &* count
   }
 

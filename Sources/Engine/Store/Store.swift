@@ -429,7 +429,7 @@ package struct Store: ~Copyable {
 
   /// Pages that count against this core's limit, whosever they are.
   @inline(__always) var countedPages: Int {
-    pages.usedPages &- lentPages &+ borrowedPages &+ chargedPages &+ gatheredPages
+    pages.usedPages &- lentPages &+ borrowedPages &+ chargedPages &+ gatheredPages &+ trim.chargedPages
   }
 
   /// A 2-MiB area of the region (bytes from the base) that went out of use: the reactor may give it back to the kernel

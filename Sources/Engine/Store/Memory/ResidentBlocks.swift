@@ -35,6 +35,10 @@ struct ResidentTrim {
   fileprivate var cursor: Int?
   /// `PageZones.freedTotal` at the start of the round.
   fileprivate var freedBefore = 0
+  /// The free pages that the last round could not return, because they share their blocks with used ones.
+  fileprivate var fragmentPages: Int = 0
+  /// Those of them that count against the store's limit; see `Store.chargeFragments`.
+  fileprivate(set) var chargedPages: Int = 0
   /// Whether the process needs the memory, so that free pages are returned even below the limit.
   var isUrgent: Bool = false
 }
@@ -61,6 +65,14 @@ extension Store {
     excessLogPages = PageAllocator.pages(max(0, logBytes - max(0, allowance - mapBytes)))
   }
 
+  /// Counts a cache's fragments against its limit, as far as they exceed the overdraft, so that it evicts to make up
+  /// for them. The charge takes only some of the free pages at a time, so no write has to wait for it.
+  mutating func chargeFragments() {
+    trim.fragmentPages = min(trim.fragmentPages, idlePages)
+    let excess: Int = isEvicting && restoreLimit == .max ? max(0, trim.fragmentPages - overdraftPages) : 0
+    trim.chargedPages = min(excess, trim.chargedPages + max(0, freePages) / 4)
+  }
+
   /// Whether `takeExcess` has work to do.
   @inline(__always) var hasExcess: Bool {
     // A replicated cache keeps these pages free for bursts, so they need not be resident.
@@ -78,7 +90,7 @@ extension Store {
     }
     for _ in 0..<8 {
       guard let from = trim.cursor, let run = pages.freeRun(from: from) else {
-        trim.cursor = nil
+        (trim.cursor, trim.fragmentPages) = (nil, idlePages)
         return nil
       }
       let part = run.prefix(1 << PageAllocator.areaShift)
