@@ -45,25 +45,45 @@ import Wire
     }
   }
 
-  @Test("a cache evicts to make up for free pages that it cannot return to the kernel", arguments: [8_300, 10_500])
-  func fragments(size: Int) throws {
-    let memory = 64 << 20
-    var harness = StoreHarness(memory: memory, eviction: .lru, partitions: Self.partitions)
-    var keys = Keys()
+  /// Writes twice as much as a cache holds, and maintains it as a core does. Returns the peak of its resident pages.
+  private func churn(_ harness: inout StoreHarness, _ keys: inout Keys, size: Int) throws -> Int {
     let value = [UInt8](repeating: 1, count: size)
     var peak = 0
-    for _ in 0..<2 * memory / size {
+    for _ in 0..<2 * harness.store.sharePages * PageAllocator.pageSize / size {
       _ = try harness.put(keys.next(), value)
       harness.settle()
       while harness.store.hasExcess { _ = harness.store.takeExcess() }
       harness.store.chargeFragments()
       peak = max(peak, harness.store.pages.residentPages)
     }
+    return peak
+  }
+
+  @Test("a cache evicts to make up for free pages that it cannot return to the kernel", arguments: [8_300, 10_500])
+  func fragments(size: Int) throws {
+    var harness = StoreHarness(memory: 64 << 20, eviction: .lru, partitions: Self.partitions)
+    var keys = Keys()
+    let peak = try churn(&harness, &keys, size: size)
     // Free pages are returned whenever a 64th of the memory has been freed.
     let limit = harness.store.sharePages + harness.store.overdraftPages + harness.store.sharePages / 64
     let live = harness.store.liveBytes
-    #expect(peak <= limit)
-    #expect(live > memory / 4 * 3)
+    #expect(peak <= limit && live > 48 << 20)
+    harness.expectSound()
+  }
+
+  @Test("those pages take no space from keys that must not be evicted")
+  func fragmentsYield() throws {
+    var harness = StoreHarness(memory: 64 << 20, eviction: .lru, partitions: Self.partitions)
+    var keys = Keys()
+    _ = try churn(&harness, &keys, size: 10_500)
+    let charged = harness.store.trim.chargedPages << PageAllocator.pageShift
+    #expect(charged > 3 << 20)
+    var policy = MapPolicy()
+    policy.evicts = false
+    harness.store.setPolicies([(Array("kept".utf8), policy)])
+    keys.map = "kept"
+    let value = [UInt8](repeating: 1, count: 100_000)
+    for _ in 0..<(61 << 20) / value.count { _ = try harness.put(keys.next(), value, map: keys.map) }
     harness.expectSound()
   }
 

@@ -22,12 +22,14 @@ extension Store {
         if step == 0 { break }
         work += step
       }
+      yieldFragmentCharge(until: count, for: claim)
     } else {
       var left = (claim == .write ? 1 << 18 : 4 << 20) + 8 * count << PageAllocator.pageShift
       while left > 0 && !fits(count, for: claim) && mayReclaim(time) { left -= reclaim(time: time) }
       // What goes is free once a majority has heard of it.
       if !fits(count, for: claim), mayEvictAhead { evictAhead(count << PageAllocator.pageShift, time: time) }
       yieldIndexes(until: count, for: claim)
+      yieldFragmentCharge(until: count, for: claim)
       if !isEvicting { loseIndexes(until: count, for: claim) }
     }
     return fits(count, for: claim)

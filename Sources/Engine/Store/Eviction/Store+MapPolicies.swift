@@ -67,9 +67,12 @@ extension Store {
   /// A store with hardly anything to evict behaves like one that doesn't evict: when it is full, it refuses writes.
   mutating func updateIsEvicting() {
     if policies.areLimitsStale { policies.recount() }
-    let protected: Int = policies.bytes.protected + messageBytes
-    let bytes: Int = evictsByDefault ? liveBytes - victimBytes - protected : policies.bytes.evictable
-    isEvicting = (evictsByDefault || policies.hasEvictingMap) && bytes >= (liveBytes - victimBytes) / 64
+    isEvicting = (evictsByDefault || policies.hasEvictingMap) && evictableBytes >= (liveBytes - victimBytes) / 64
+  }
+
+  /// The bytes of the records that may be evicted.
+  var evictableBytes: Int {
+    evictsByDefault ? liveBytes - victimBytes - policies.bytes.protected - messageBytes : policies.bytes.evictable
   }
 
   /// Whether the keys of a map may be evicted.

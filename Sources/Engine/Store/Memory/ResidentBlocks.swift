@@ -66,11 +66,19 @@ extension Store {
   }
 
   /// Counts a cache's fragments against its limit, as far as they exceed the overdraft, so that it evicts to make up
-  /// for them. The charge takes only some of the free pages at a time, so no write has to wait for it.
+  /// for them. The charge takes only some of the free pages at a time, so no write has to wait for it, and only some
+  /// of the space of the evictable keys.
   mutating func chargeFragments() {
     trim.fragmentPages = min(trim.fragmentPages, idlePages)
     let excess: Int = isEvicting && restoreLimit == .max ? max(0, trim.fragmentPages - overdraftPages) : 0
-    trim.chargedPages = min(excess, trim.chargedPages + max(0, freePages) / 4)
+    let most: Int = PageAllocator.pages(max(0, evictableBytes)) / 4
+    trim.chargedPages = min(excess, most, trim.chargedPages + max(0, freePages) / 4)
+  }
+
+  /// Reduces that charge until so many pages fit, so that it is never the reason for a refusal.
+  mutating func yieldFragmentCharge(until count: Int, for claim: Claim) {
+    let missing: Int = countedPages + count + keptPages(from: claim) - limitPages
+    trim.chargedPages -= min(trim.chargedPages, max(0, missing))
   }
 
   /// Whether `takeExcess` has work to do.
