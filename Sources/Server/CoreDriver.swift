@@ -162,8 +162,8 @@ struct CoreDriver: ~Copyable {
   }
 
   @inline(never)
-  private func creditSendProgress(_ now: UInt64) {
-    core.connections.creditSendProgress(now: now / 1_000_000, shared.settings.limits) {
+  private func creditSendProgress(_ now: UInt64, isEmergency: Bool = false) {
+    core.connections.creditSendProgress(now: now / 1_000_000, shared.settings.limits, isEmergency: isEmergency) {
       loop.progress(of: SocketID($0))?.sendIdleTime
     }
   }
@@ -186,6 +186,7 @@ struct CoreDriver: ~Copyable {
     core.reportMemory()
     let sample: MemoryMonitor.Sample = shared.memoryMonitor.sample(core.configuration.ledger!, now: now)
     if sample.number != memorySample.number {
+      if sample.pressure.isEmergency { creditSendProgress(core.monotonic, isEmergency: true) }
       core.relieve(sample.pressure)
       core.reportMemory()
     }

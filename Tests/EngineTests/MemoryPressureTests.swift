@@ -61,13 +61,11 @@ import Testing
     case .batch:
       request(
         "POST", "/v1/batch", [], Array("[\(Array(repeating: Self.read, count: 300).joined(separator: ","))]".utf8))
-    case .upload: Array(request("POST", "/v1/batch", [], [UInt8](repeating: 32, count: 1_000_000)).dropLast())
+    case .upload: Array(request("POST", "/v1/batch", [], [UInt8](repeating: 32, count: 1_000_000)).dropLast(2))
     }
   }
 
-  @Test("an emergency takes back the large buffers of stalled clients", arguments: Holder.allCases)
-  func largeBuffers(holder: Holder) {
-    let node: TestNode = makeNode()
+  private func connectHolders(_ holder: Holder, to node: TestNode) -> [TestClient] {
     #expect(node.ask("PUT", "/k", body: String(repeating: "v", count: 3000)).status == 201)
     let clients: [TestClient] = connect(12, to: node, sending: [UInt8]())
     for client in clients {
@@ -75,23 +73,48 @@ import Testing
       client.send(requests(of: holder))
       node.settle()
     }
-    func heldBytes(after pressure: MemoryPressure) -> Int {
-      node.turn(0) { $0.relieve(pressure) }
-      node.settle()
-      return node.cores[0].connections.memory.buffers.bytes + node.cores[0].connections.chunks.used * Chunk.pageCount
-    }
-    let before: Int = heldBytes(after: Self.normal)
-    #expect(heldBytes(after: Self.critical) == before, "they have not stalled yet")
-    node.advance(300)
-    let slight = MemoryPressure(
-      resident: MemoryPressure.criticalBytes(memory: Self.memory) + 1 << 20, memory: Self.memory)
-    #expect(heldBytes(after: slight) == before, "this is no emergency")
-    #expect(clients.allSatisfy { $0.isOpen })
-    let allowance: Int = node.cores[0].configuration.plan.minimum(of: .clients)
-    let after: Int = heldBytes(after: Self.critical)
-    #expect(before > allowance && (allowance / 2...allowance).contains(after))
+    return clients
+  }
+
+  /// Whether the clients are back at their allowance after the node was so many mebibytes above the critical level.
+  private func reclaims(_ node: TestNode, atExcess mebibytes: Int) -> Bool {
+    let resident: Int = MemoryPressure.criticalBytes(memory: Self.memory) + mebibytes << 20
+    node.turn(0) { $0.relieve(MemoryPressure(resident: resident, memory: Self.memory)) }
+    node.settle()
+    let chunks: Int = node.cores[0].connections.chunks.used
+    let held: Int = node.cores[0].connections.memory.buffers.bytes + chunks * Chunk.pageCount
+    return held <= node.cores[0].configuration.plan.minimum(of: .clients)
+  }
+
+  private func disconnect(_ clients: [TestClient], from node: TestNode) {
     for client in clients where !client.isGone { client.reset() }
     node.settle()
+  }
+
+  @Test("an emergency takes back the large buffers of stalled clients", arguments: Holder.allCases)
+  func stalledHolders(holder: Holder) {
+    let node: TestNode = makeNode()
+    let clients: [TestClient] = connectHolders(holder, to: node)
+    #expect(!reclaims(node, atExcess: 8), "they have not stalled yet")
+    node.advance(300)
+    #expect(!reclaims(node, atExcess: 1) && clients.allSatisfy { $0.isOpen })
+    #expect(reclaims(node, atExcess: 8) && clients.contains { $0.isOpen })
+    disconnect(clients, from: node)
+  }
+
+  @Test("clients that make progress keep their large buffers until the last resort", arguments: Holder.allCases)
+  func activeHolders(holder: Holder) {
+    let node: TestNode = makeNode()
+    let clients: [TestClient] = connectHolders(holder, to: node)
+    node.advance(300)
+    if holder == .upload { for client in clients { client.send(" ") } }
+    node.settle()
+    node.turn(0) {
+      $0.connections.creditSendProgress(now: $0.monotonicMilliseconds, node.limits, isEmergency: true) { _ in 30 }
+    }
+    #expect(!reclaims(node, atExcess: 8) && clients.allSatisfy { $0.isOpen })
+    #expect(reclaims(node, atExcess: 12))
+    disconnect(clients, from: node)
   }
 
   @Test("further long polls are refused while it lasts, and those that wait are served")

@@ -9,24 +9,26 @@ struct ClientEviction {
   /// About what the task of a busy stream takes, and OpenSSL's state of a connection.
   private static var streamBytes: Int { 2 * Limits.largeValue }
   private static var tlsBytes: Int { 16 << 10 }
-  /// Milliseconds without progress after which a client counts as stalled.
-  private static var stallTimeout: UInt64 { 250 }
 
   /// Examines all clients. `now` is in monotonic milliseconds.
-  ///
-  /// - Parameter isEmergency: whether to include streams that wait for the node, and the large buffers of stalled
-  ///   clients. Those buffers have their own limits, but may have borrowed memory that the data now needs.
-  init(_ connections: borrowing Connections, now: UInt64, isEmergency: Bool) {
+  init(_ connections: borrowing Connections, now: UInt64, _ pressure: MemoryPressure) {
     for index in 0..<connections.high {
       let connection: UnsafeMutablePointer<Connection> = connections.slots + index
       guard connection.pointee.state == .open, connection.pointee.peer?.pointee.isOfNode != true else { continue }
-      guard isEmergency && connection.pointee.stream != 0 || Self.isEvictable(connection, now: now) else { continue }
-      var bytes: Int = Self.footprint(of: connection)
-      if isEmergency, let since: UInt64 = connections.stalledSince(connection), now >= since + Self.stallTimeout {
-        bytes = max(bytes, Self.bufferedBytes(of: connection, connections.shared))
+      let isEvictable: Bool =
+        pressure.isEmergency && connection.pointee.stream != 0 || Self.isEvictable(connection, now: now)
+      var bytes: Int = isEvictable ? Self.footprint(of: connection) : 0
+      let stalledSince: UInt64? = connections.stalledSince(connection)
+      let idleTime: UInt64 = now - min(now, max(connection.pointee.activity, stalledSince ?? 0))
+      let isStalled: Bool = stalledSince != nil && idleTime >= MemoryPressure.stallTimeout
+      // Large buffers have their own limits, but may have borrowed memory that the data now needs.
+      if isStalled ? pressure.isEmergency : pressure.isLastResort,
+        isEvictable || connection.pointee.output.inFlight != nil || connection.pointee.body != nil,
+        case let buffered = Self.bufferedBytes(of: connection, connections.shared), buffered > Limits.largeValue
+      {
+        bytes = max(bytes, buffered)
       }
-      let stalled: Int = Int(now - min(now, connection.pointee.activity))
-      if bytes > 0 { candidates.append((connection.pointee.id, bytes, bytes * (1 + stalled))) }
+      if bytes > 0 { candidates.append((connection.pointee.id, bytes, bytes * (1 + Int(idleTime)))) }
     }
   }
 
@@ -36,7 +38,7 @@ struct ClientEviction {
     if connection.pointee.output.inFlight != nil {
       // Streams pile up too fast to wait for the timeout.
       if isStream, connection.pointee.output.unsent > Chunk.pageCount { return true }
-      return now >= connection.pointee.sendStart + stallTimeout
+      return now >= connection.pointee.sendStart + MemoryPressure.stallTimeout
     }
     if isStream { return false }
     if connection.pointee.output.isEmpty, !connection.pointee.isBlocked { return connection.pointee.output.gaps == 0 }
@@ -57,14 +59,14 @@ struct ClientEviction {
     return bytes
   }
 
-  /// All input and output of a connection that is on the heap.
+  /// The input of a connection and, if it is sending, its output on the heap.
   private static func bufferedBytes(of connection: UnsafeMutablePointer<Connection>, _ shared: borrowing SharedBuffers)
     -> Int
   {
     var bytes: Int = connection.pointee.input.count + (connection.pointee.body?.pointee.collected.count ?? 0)
     if let long = connection.pointee.peer?.pointee.long, long.pointee.collected != nil { bytes += long.pointee.filled }
-    for start in [connection.pointee.output.inFlight, connection.pointee.output.first] {
-      guard let start else { continue }
+    guard let inFlight = connection.pointee.output.inFlight else { return bytes }
+    for case let start? in [inFlight, connection.pointee.output.first] {
       for chunk in sequence(first: start, next: \.pointee.next) {
         bytes += Chunk.pageCount
         switch chunk.pointee.pin.kind {

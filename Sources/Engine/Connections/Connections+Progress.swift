@@ -10,15 +10,19 @@ extension Connections {
   ///
   /// - Parameters:
   ///   - now: monotonic milliseconds.
+  ///   - isEmergency: whether clients with large buffers have only `MemoryPressure.stallTimeout`.
   ///   - idleTime: milliseconds since a connection's peer last took data; nil if that is unknown.
-  package func creditSendProgress(now: UInt64, _ limits: Limits, idleTime: (ConnectionID) -> UInt64?) {
+  package func creditSendProgress(
+    now: UInt64, _ limits: Limits, isEmergency: Bool, idleTime: (ConnectionID) -> UInt64?
+  ) {
+    let stallTimeout: UInt64 = isEmergency ? MemoryPressure.stallTimeout : Limits.stallTimeout
     for connection in (0..<high).lazy.map({ [slots] in slots + $0 }) {
       let isDraining = connection.pointee.state == .draining
       guard isDraining || connection.pointee.state == .open && connection.pointee.output.inFlight != nil else {
         continue
       }
       let start = isDraining ? connection.pointee.phaseStart : connection.pointee.sendStart
-      let stall = stalledSince(connection) == nil ? .max : Limits.stallTimeout
+      let stall = stalledSince(connection) == nil ? .max : stallTimeout
       guard now >= start + min(stall, UInt64(isDraining ? limits.lingerTimeout : limits.sendTimeout)),
         let idle = idleTime(connection.pointee.id), idle < now - start
       else { continue }

@@ -70,8 +70,7 @@ extension Core {
     // The cause may lie elsewhere, so clients keep an allowance.
     shard.longPollLimit = allowance / Limits.largeValue / shard.configuration.shardCount
     runBatch()
-    let eviction: ClientEviction = ClientEviction(
-      connections, now: monotonicMilliseconds, isEmergency: pressure.isEmergency)
+    let eviction: ClientEviction = ClientEviction(connections, now: monotonicMilliseconds, pressure)
     let victims: [ConnectionID] = eviction.victims(
       toFree: 2 * pressure.excess / shard.coreCount, allowance: allowance / shard.coreCount)
     // The next sample continues with the others. In an emergency, the bound matters more than latency.

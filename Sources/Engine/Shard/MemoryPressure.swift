@@ -16,13 +16,20 @@ package struct MemoryPressure: Sendable {
   package let level: Level
   /// Bytes above the critical level; negative below it.
   let excess: Int
-  /// Whether memory has kept growing at the critical level, so that clients that are not stalled have to go too.
-  let isEmergency: Bool
+  /// Whether memory has kept growing at the critical level, so that any stream and any stalled client with large
+  /// buffers may be disconnected.
+  package let isEmergency: Bool
+  /// Whether it has grown further, so that any client with large buffers may be disconnected.
+  let isLastResort: Bool
+
+  /// Milliseconds without progress after which a client counts as stalled at the critical level.
+  package static var stallTimeout: UInt64 { 250 }
 
   /// Both arguments are in bytes. The margin below the bound covers the growth between two samples.
   package init(resident: Int, memory: Int) {
     excess = resident - Self.criticalBytes(memory: memory)
     isEmergency = excess > 6 << 20 + memory / 512
+    isLastResort = excess > 10 << 20 + memory / 512
     level = excess > 0 ? .critical : -excess < Self.highMargin(memory: memory) ? .high : .normal
   }
 
