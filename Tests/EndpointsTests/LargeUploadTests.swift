@@ -57,4 +57,44 @@ struct LargeUploadTests {
     #expect(gathered > 0 && left == 0 && second.takeAnswers().map(\.status) == [201])
     node.checkAtRest()
   }
+
+  enum Encoding: CaseIterable { case plain, chunked, frames }
+
+  /// Starts an upload of 400 kB, and stops before its end.
+  private func stall(_ key: String, _ encoding: Encoding, on node: TestNode) -> TestClient {
+    let part = bytes(400_000)
+    if encoding == .frames {
+      let client = FrameClient(node)
+      client.client.send(client.long(key, part).prefix(1_000))
+      return client.client
+    }
+    let client = node.connect()
+    if encoding == .plain {
+      client.send(request("PUT", "/" + key, [], part).prefix(1_000))
+    } else {
+      client.send(request("PUT", "/" + key, ["Transfer-Encoding: chunked"]) + Array("61a80\r\n".utf8))
+      client.send(part)
+    }
+    return client
+  }
+
+  enum Contents: CaseIterable { case evictable, halfProtected, oneProtectedKey }
+
+  @Test("leaves room for other keys, however many uploads stall", arguments: Encoding.allCases, Contents.allCases)
+  func stalled(encoding: Encoding, contents: Contents) {
+    let node = contents == .oneProtectedKey ? TestNode(memory: 16 << 20, eviction: .lru) : node
+    let protectedKeys = contents == .halfProtected ? 400 : 1
+    #expect(node.ask("PATCH", "/v1/maps/kept", body: #"{"evict":false}"#).status < 300)
+    let text = String(repeating: "v", count: 20_000)
+    for number in 0..<protectedKeys { #expect(node.ask("PUT", "/v1/maps/kept/\(number)", body: text).status == 201) }
+    node.advance(1_000)
+    let clients = (0..<100).map { stall("slow\($0)", encoding, on: node) }
+    for _ in 0..<200 { node.advance(100) }
+    #expect((0..<20).allSatisfy { node.ask("PUT", "/new\($0)", body: text).status == 201 })
+    #expect((0..<20).count { node.ask("GET", "/new\($0)").status == 200 } > 10)
+    if encoding != .frames { #expect(Set(clients.flatMap { $0.takeAnswers() }.map(\.status)) == [503]) }
+    for client in clients where client.isOpen { client.reset() }
+    node.settle()
+    node.checkAtRest()
+  }
 }

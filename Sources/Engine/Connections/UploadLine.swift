@@ -75,13 +75,16 @@ extension Shard {
 extension Connections {
   /// Whether a further upload of so many pages would add to a burst that a cache has yet to store.
   ///
-  /// - Parameter growth: nil if its length is known. A chunked upload starts at once, since it may be small.
+  /// - Parameter growth: nil if its length is known. A chunked upload may be small, so only a crowded store delays
+  ///   its start.
   /// - Parameter ignored: pages of other uploads that do not count.
   private func isCongested(
     pages: Int, growth: UploadLine.Growth? = nil, ignoring ignored: Int = 0, _ shard: borrowing Shard
   ) -> Bool {
-    guard shard.store.isEvicting, !shard.partitions.isEmpty, growth?.heldPages != 0 else { return false }
-    return memory.isCongested || shard.store.isCrowded(by: pages, ignoring: ignored)
+    guard shard.store.queuesUploads, !shard.partitions.isEmpty else { return false }
+    if shard.store.isCrowded(by: pages, ignoring: ignored) { return true }
+    guard growth?.heldPages != 0 else { return false }
+    return memory.isCongested
       || growth != nil && uploads.chunkedPages - ignored > shard.store.chunkedLimit(growingTo: pages)
   }
 
@@ -97,7 +100,8 @@ extension Connections {
     throw .overloaded
   }
 
-  /// Blocks a client whose value of so many bytes has to wait for memory. Returns whether it did.
+  /// Blocks a client whose value of so many bytes has to wait for memory. Returns whether it did. Throws if its
+  /// wait has ended, and other uploads still take too much of a cache.
   ///
   /// - Parameter timeout: the request's, in milliseconds; 0 if it has none.
   mutating func mustWait(
@@ -107,6 +111,11 @@ extension Connections {
     try checkExpiry(of: connection)
     let id: ConnectionID = connection.pointee.id
     let outcome: UploadLine.Outcome? = uploads.resumed.take().flatMap { $0.connection == id ? $0.outcome : nil }
+    if outcome == .abandoned, !shard.partitions.isEmpty,
+      shard.store.isOvercrowded(by: PageAllocator.pages(bytes), ignoring: growth?.heldPages ?? 0)
+    {
+      throw .outOfHeadroom
+    }
     // In a cluster, a shorter value waits as an operation.
     guard outcome != .abandoned, !shard.isShuttingDown,
       !shard.isReplicated || shard.partitions.isEmpty || growth != nil || bytes > shard.limits.editedValue,
