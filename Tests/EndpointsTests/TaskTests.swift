@@ -88,8 +88,9 @@ private struct FakeContext: TaskContext, ~Copyable {
   mutating func relay(_ operation: UnsafePointer<Operation>, over link: Int, _ target: ReplyTarget) {}
   func pending(_ token: WaitToken) -> PostponedOperation? { nil }
   mutating func complete(_ token: WaitToken, _ result: OperationResult, pin: Pin) {}
-  mutating func attach(_ value: UnsafeRawBufferPointer, isInLog: Bool, to connection: UnsafeMutablePointer<Connection>)
-  {}
+  mutating func attach(
+    _ value: UnsafeRawBufferPointer, isInLog: Bool, pin: Pin, to connection: UnsafeMutablePointer<Connection>
+  ) {}
   mutating func release(_ pin: Pin, of value: UnsafeRawBufferPointer) {}
 
   mutating func request() -> BatchEntry {

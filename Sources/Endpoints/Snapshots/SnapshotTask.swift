@@ -18,6 +18,8 @@ final class SnapshotTask: HTTPTask, RequestTask {
   /// Nil on a lone node and for a partial snapshot, which read one page at a time.
   private var readAhead: SnapshotReadAhead?
   private var awaitsPage = false
+  /// Of the result that is being received, until the connection takes it over.
+  private var pin: Pin = .none
 
   /// Empty pages that one turn reads.
   private static var pagesPerTurn: Int { 64 }
@@ -95,6 +97,13 @@ final class SnapshotTask: HTTPTask, RequestTask {
       guard add(result, request, isHere: true, &context) else { return }
     }
     context.tasks.wake(id)
+  }
+
+  func receive(_ result: OperationResult, pin: Pin, element: Int, _ context: inout some TaskHost) {
+    if result.delay != .none { delay = result.delay }
+    self.pin = pin
+    receive(result, element: element, &context)
+    context.release(exchange(&self.pin, with: .none), of: result.value)
   }
 
   func receive(_ result: OperationResult, element: Int, _ context: inout some TaskHost) {
@@ -262,10 +271,10 @@ final class SnapshotTask: HTTPTask, RequestTask {
     _ context: inout some TaskHost
   ) -> Bool {
     var result = given
-    // A value of another core's or node's is copied.
+    // A value of another core stays pinned in its log. That of another node is copied.
     result.isInLog = given.isInLog && isHere
-    let count = result.value.count
-    guard result.isInLog || count <= context.connections.memory.capacity else { return false }
+    let (count, isPinned): (Int, Bool) = (result.value.count, pin.kind == .segment)
+    guard result.isInLog || isPinned || count <= context.connections.memory.capacity else { return false }
     let start = snapshot.bareRecords.last!.withUnsafeBytes { bare in
       let bare = RecordView(bare.baseAddress!)
       let head = RecordHead(
@@ -277,7 +286,8 @@ final class SnapshotTask: HTTPTask, RequestTask {
     beginChunk(start.count + count + padding, connection, &context)
     start.withUnsafeBytes { context.connections.write($0.bytes, to: connection) }
     if count > 0 {
-      context.attach(result.value, isInLog: result.isInLog, to: connection)
+      let kept: Pin = isPinned ? exchange(&pin, with: .none) : .none
+      context.attach(result.value, isInLog: result.isInLog, pin: kept, to: connection)
     }
     snapshot.owed = [UInt8](repeating: 0, count: padding) + snapshot.owed
     return true
@@ -312,7 +322,7 @@ final class SnapshotTask: HTTPTask, RequestTask {
       guard first.count < text.count else { return }
       var rest = OperationResult(status: .ok)
       rest.value = UnsafeRawBufferPointer(rebasing: text[first.count...])
-      context.attach(rest.value, isInLog: rest.isInLog, to: connection)
+      context.attach(rest.value, isInLog: rest.isInLog, pin: .none, to: connection)
     }
   }
 

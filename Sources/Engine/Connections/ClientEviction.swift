@@ -21,8 +21,9 @@ struct ClientEviction {
       let stalledSince: UInt64? = connections.stalledSince(connection)
       let idleTime: UInt64 = now - min(now, max(connection.pointee.activity, stalledSince ?? 0))
       let isStalled: Bool = stalledSince != nil && idleTime >= MemoryPressure.stallTimeout
-      // Large buffers have their own limits, but may have borrowed memory that the data now needs.
-      if isStalled ? pressure.isEmergency : pressure.isLastResort,
+      // Large buffers have their own limits, but may have borrowed memory that the data now needs. A stream holds one
+      // value at a time, and a snapshot that was cut off would fail again at the same value.
+      if isStalled ? pressure.isEmergency : pressure.isLastResort, connection.pointee.stream == 0,
         isEvictable || connection.pointee.output.inFlight != nil || connection.pointee.body != nil,
         case let buffered = Self.bufferedBytes(of: connection, connections.shared), buffered > Limits.largeValue
       {

@@ -72,9 +72,9 @@ extension Core: TaskContext {
 
   /// Sends a large value behind the last chunk of a connection.
   package mutating func attach(
-    _ value: UnsafeRawBufferPointer, isInLog: Bool, to connection: UnsafeMutablePointer<Connection>
+    _ value: UnsafeRawBufferPointer, isInLog: Bool, pin: Pin, to connection: UnsafeMutablePointer<Connection>
   ) {
-    connections.attach(value, isInLog: isInLog, pin: .none, to: connection.pointee.output.last!, of: connection, &shard)
+    connections.attach(value, isInLog: isInLog, pin: pin, to: connection.pointee.output.last!, of: connection, &shard)
   }
 
   /// Releases the pin of a value.

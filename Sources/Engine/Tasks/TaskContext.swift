@@ -102,8 +102,10 @@ package protocol TaskContext: ~Copyable {
   func pending(_ token: WaitToken) -> PostponedOperation?
   mutating func complete(_ token: WaitToken, _ result: OperationResult, pin: Pin)
 
-  /// Sends a large value behind the last chunk of a connection. It is copied unless it is in this core's log.
-  mutating func attach(_ value: UnsafeRawBufferPointer, isInLog: Bool, to connection: UnsafeMutablePointer<Connection>)
+  /// Sends a large value behind the last chunk of a connection. Takes over its pin. Without one, it is copied
+  /// unless it is in this core's log.
+  mutating func attach(
+    _ value: UnsafeRawBufferPointer, isInLog: Bool, pin: Pin, to connection: UnsafeMutablePointer<Connection>)
   mutating func release(_ pin: Pin, of value: UnsafeRawBufferPointer)
 }
 
