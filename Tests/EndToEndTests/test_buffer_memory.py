@@ -53,7 +53,8 @@ def test_stalled_clients_stay_within_the_headroom(start, load, cores):
 
 @pytest.mark.extended
 def test_batches_behind_unread_responses_do_not_hold_up_other_uploads(start):
-    node = full_node(start, 8)
+    # Each core claims memory in blocks of 64 KiB, so deleting a smaller value may not make enough room for the append.
+    node = full_node(start, 8, large=bytes(4 << 20))
     operations = json.dumps([{"op": "get", "map": "m", "key": str(number % 500)} for number in range(2000)])
     with ExitStack() as stack:
         unsent = {}

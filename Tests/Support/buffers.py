@@ -19,11 +19,11 @@ def peak_bytes(node):
     return int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{node.process.pid}/status").read_text())[1]) << 10
 
 
-def full_node(start, cores):
+def full_node(start, cores, large=LARGE):
     """With TEST_LEDGER_ONLY it never samples its resident memory. The plan assumes a release build for that."""
     limits = {"sampleMemory": int("TEST_LEDGER_ONLY" not in os.environ)}
     node = start("--cores", str(cores), "--threads", "all", memory="128MiB", limits=limits)
-    assert set(put_all(node, PATHS, VALUE) + put_all(node, ["/v1/maps/m/large"], LARGE)) == {201}
+    assert set(put_all(node, PATHS, VALUE) + put_all(node, ["/v1/maps/m/large"], large)) == {201}
     assert set(statuses(node, [request("POST", "/v1/logs/l", VALUE)] * 500)) == {201}
     fill(node, "/", bytes(20_000))
     return node
