@@ -219,6 +219,8 @@ package final class JournalWorker {
         (files.list.rank, nextReview) = (SnapshotRank(generation: topology.generation, time: files.index.time), 0)
       }
     }
+    // Large buffers are not reused, and must be freed before the shards fill the queue again.
+    commit.buffers.removeAll { $0.capacity >= 2 * JournalQueue.bufferSize }
     channel.update { queue in
       (queue.writingSince, queue.status.hasManifest) = (nil, hasManifest)
       queue.unsyncedBytes -= commit.submittedBytes
@@ -230,7 +232,6 @@ package final class JournalWorker {
       while queue.spareBuffers.count < queue.capacity / (3 * JournalQueue.bufferSize),
         var buffer = commit.buffers.popLast()
       {
-        guard buffer.capacity < 2 * JournalQueue.bufferSize else { continue }
         buffer.removeAll(keepingCapacity: true)
         queue.spareBuffers.append(buffer)
       }

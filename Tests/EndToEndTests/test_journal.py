@@ -6,6 +6,7 @@ import signal
 
 import pytest
 
+from buffers import peak_bytes
 from data_directories import awaited, get, is_serving, join_other_data, kill, metric, put, restored, stop, values, write
 from node import lasts, run_kvd, until
 
@@ -86,6 +87,18 @@ def test_checkpoints_bound_the_journal(site):
     until(lambda: metric(node, "kvd_journal_bytes") < 14 << 20, "old segments are deleted")
     crash([node])
     assert values(start(site, 0)[0]) == {f"{19:1000}"}
+
+
+@pytest.mark.extended
+def test_a_checkpoint_copies_few_large_values_at_once(site):
+    node, = start(site, 0, memory="256MiB")
+    idle, count, size = node.resident_bytes(), 12, 15 << 20
+    for number in range(count):
+        put(node, f"/{number}", bytes(size))
+    put(node, "/barrier?sync=true", b"v")
+    # The checkpoint runs at full speed only while no requests arrive, including those that ask whether it has ended.
+    lasts(3)
+    assert peak_bytes(node) - idle < (count + 4) * size
 
 
 @pytest.mark.parametrize("content", [None, b"kvdjrnl"])

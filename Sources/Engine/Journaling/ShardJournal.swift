@@ -186,10 +186,12 @@ struct ShardJournal: ~Copyable {
       ?? false
     if let finished { behindSince = finished.isComplete ? nil : behindSince ?? finished.start }
     if finished?.hasMore == true { nextRound = now }
+    var left: Int = free - writer.batch.bytes.count
     submit(after: finished, &shard)
-    // In slices, so that the buffers keep their usual size and are reused.
-    for _ in 1..<max(1, min(writer.backlog, room) / (2 * Self.slice)) where !shard.isShuttingDown {
+    // In slices, so that the buffers keep their usual size and are reused. A large value can make one much larger.
+    for _ in 1..<max(1, min(writer.backlog, room) / (2 * Self.slice)) where left > 0 && !shard.isShuttingDown {
       writer.writeImages(budget: 2 * Self.slice, results, &shard)
+      left -= writer.batch.bytes.count
       submit(after: nil, &shard)
     }
     (nextPoll, deadline) = (nextRound, finished?.isComplete == true ? .max : round == nil ? nextRound : now)
